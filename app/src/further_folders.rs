@@ -14,10 +14,12 @@ use crate::folder::{explained, remedy};
 
 /// Fails for a folder that must not be used, and returns warnings about the others.
 pub(crate) fn check(config: &Config) -> Result<Vec<String>, Failure> {
-    check_places(&config.data_dir, &config.more_data_dirs)?;
+    check_places(&config.broker.data_dir, &config.broker.more_data_dirs)?;
     let (all, mut warnings) = (config.data_dirs().collect::<Vec<_>>(), Vec::new());
-    let needed =
-        config.disk_reserve_bytes.saturating_add(config.wal_budget_bytes / all.len() as u64);
+    let needed = config
+        .broker
+        .disk_reserve_bytes
+        .saturating_add(config.broker.wal_budget_bytes / all.len() as u64);
     for (place, path) in all.iter().enumerate().skip(1) {
         let free = rt::uring::space(path).map_or(u64::MAX, |space| space.available_bytes);
         if free < needed && !path.join(MARK_FILE).exists() {

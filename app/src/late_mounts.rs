@@ -84,7 +84,7 @@ fn give_up(config: &Config, awaited: &[&Path]) -> Result<(), Failure> {
 
 /// The data directories that look as if their disks were not mounted.
 fn absent(config: &Config) -> Vec<&Path> {
-    let (first, more) = (config.data_dir.as_path(), &config.more_data_dirs);
+    let (first, more) = (config.broker.data_dir.as_path(), &config.broker.more_data_dirs);
     let is_unusable = |path: &Path| !rt::is_writable(path) || pending_mount(path).is_some();
     let mut absent = Vec::new();
     if !holds_data(first).unwrap_or(false)
@@ -93,7 +93,7 @@ fn absent(config: &Config) -> Vec<&Path> {
         absent.push(first);
     }
     let layout = std::fs::read(first.join(LAYOUT_FILE)).ok().and_then(|it| Layout::parse(&it).ok());
-    let offline = offline_dirs::offline_count(config).max(config.offline_data_dirs.len());
+    let offline = offline_dirs::offline_count(config).max(config.broker.offline_data_dirs.len());
     let needed = layout.map_or(0, |it| usize::from(it.folders)).saturating_sub(1 + offline);
     let empty = Vec::from_iter(more.iter().map(|it| it.as_path()).filter(|it| lacks_data(it)));
     // While the node has all that it last ran with, the others are new or offline.
@@ -112,7 +112,7 @@ fn absent(config: &Config) -> Vec<&Path> {
 fn absent_bucket(config: &Config) -> Option<&Path> {
     let location = &config.object_store.location;
     let path = location.path.as_deref().filter(|_| location.backend == Backend::Local)?;
-    let is_new = !holds_data(&config.data_dir).unwrap_or(true);
+    let is_new = !holds_data(&config.broker.data_dir).unwrap_or(true);
     (is_new && pending_mount(path).is_some()).then_some(path)
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn is_restart() -> bool {
 /// `data_dir`, the process would become a new node.
 pub(crate) fn check_restart(config: &Config) -> Result<(), Failure> {
     match std::env::var_os(DATA_DIR_VARIABLE).map(PathBuf::from) {
-        Some(before) if before != config.data_dir => {
+        Some(before) if before != config.broker.data_dir => {
             let message = format!(
                 "the broker cannot restart itself, because its configuration no longer names the data directory {}",
                 before.display()
@@ -55,7 +55,8 @@ pub(crate) fn is_degraded(config: &Config) -> bool {
 
 /// The number of those directories.
 pub(crate) fn offline_count(config: &Config) -> usize {
-    let substitutes = fs::read_dir(config.data_dir.join(OFFLINE_FOLDER)).into_iter().flatten();
+    let substitutes =
+        fs::read_dir(config.broker.data_dir.join(OFFLINE_FOLDER)).into_iter().flatten();
     substitutes.flatten().filter(|entry| entry.path().is_dir()).count()
 }
 
@@ -70,14 +71,14 @@ pub(crate) enum Probe {
 pub(crate) fn leave_out_unusable(config: &mut Config, how: Probe) {
     let failed = std::env::var(FAILED_VARIABLE).unwrap_or_default();
     let is_degraded = is_degraded(config);
-    for path in &config.offline_data_dirs {
+    for path in &config.broker.offline_data_dirs {
         tracing::error!("{} is offline, because offline_data_dirs names it", path.display());
     }
-    if !config.data_dir.join(bootstrap::IDENTITY_FILE).exists() {
+    if !config.broker.data_dir.join(bootstrap::IDENTITY_FILE).exists() {
         return;
     }
     let has_failed = |path: &Path| failed.split(',').any(|it| Path::new(it) == path);
-    let probed = std::mem::take(&mut config.more_data_dirs).into_iter().map(|path| {
+    let probed = std::mem::take(&mut config.broker.more_data_dirs).into_iter().map(|path| {
         let error = match has_failed(&path) {
             true => Some(io::Error::other("a write to it has failed")),
             false => probe(&path, how).err(),
@@ -86,7 +87,8 @@ pub(crate) fn leave_out_unusable(config: &mut Config, how: Probe) {
     });
     let probed = Vec::from_iter(probed);
     let unusable = probed.iter().filter(|(_, error)| error.is_some()).count();
-    let were_all_offline = unusable + config.offline_data_dirs.len() <= offline_count(config);
+    let were_all_offline =
+        unusable + config.broker.offline_data_dirs.len() <= offline_count(config);
     for (path, error) in probed {
         let error =
             error.filter(|it| has_failed(&path) || is_obstacle(it, is_degraded, were_all_offline));
@@ -94,9 +96,9 @@ pub(crate) fn leave_out_unusable(config: &mut Config, how: Probe) {
         match reason {
             Some(reason) => {
                 tracing::error!("the data directory {} is offline: {reason}", path.display());
-                config.offline_data_dirs.push(path);
+                config.broker.offline_data_dirs.push(path);
             }
-            None => config.more_data_dirs.push(path),
+            None => config.broker.more_data_dirs.push(path),
         }
     }
 }
@@ -137,11 +139,12 @@ pub(crate) fn prepare_restart(
     config: &Config,
     is_stopping: impl Fn() -> bool + Send + 'static,
 ) -> io::Result<()> {
-    if config.more_data_dirs.is_empty() {
+    if config.broker.more_data_dirs.is_empty() {
         return Ok(());
     }
     let (sender, receiver) = mpsc::channel::<PathBuf>();
-    let (data_dir, offline) = (config.data_dir.clone(), config.offline_data_dirs.clone());
+    let (data_dir, offline) =
+        (config.broker.data_dir.clone(), config.broker.offline_data_dirs.clone());
     std::thread::Builder::new().name("restarter".to_owned()).spawn(move || {
         let Ok(failed) = receiver.recv() else { return };
         crate::end_log(false);
@@ -152,7 +155,7 @@ pub(crate) fn prepare_restart(
         }
         crate::abort();
     })?;
-    let _ = RESTARTER.set((config.more_data_dirs.clone(), sender));
+    let _ = RESTARTER.set((config.broker.more_data_dirs.clone(), sender));
     Ok(())
 }
 

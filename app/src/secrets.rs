@@ -148,7 +148,7 @@ fn listener(
     Ok(ListenerOptions {
         name: listener.name.clone(),
         bind: listener.bind,
-        advertised_host: host.or(config.advertised_addr.clone()),
+        advertised_host: host.or(config.broker.advertised_addr.clone()),
         advertised_port: port.unwrap_or(listener.bind.port()),
         tls: tls::listener_tls(config, listener, reloader).transpose()?,
         has_sasl: listener.has_sasl(),

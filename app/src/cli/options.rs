@@ -112,7 +112,7 @@ pub(crate) fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
         let mounts = Mounts::read(Path::new("/"));
         resolved.unmet.extend(deployment::unused_volume(&resolved.config, &mounts));
     }
-    match data_dir::holds_data(&resolved.config.data_dir).unwrap_or(true) {
+    match data_dir::holds_data(&resolved.config.broker.data_dir).unwrap_or(true) {
         true => resolved.warnings.append(&mut resolved.unmet),
         false => resolved.doubts.append(&mut resolved.unmet),
     }

@@ -24,7 +24,7 @@ impl Config {
         let set = &self.security;
         let anonymous = set.listeners.iter().filter(|it| set.admits_anonymous(it));
         let mut open: Vec<_> = anonymous.map(|it| it.bind.ip()).collect();
-        open.extend(set.listeners.is_empty().then_some(self.bind_addr));
+        open.extend(set.listeners.is_empty().then_some(self.broker.bind_addr));
         let is_unlimited = self.is_anonymous_unlimited();
         if is_unlimited && open.iter().any(|address| !address.is_loopback()) {
             return format!("OPEN: {NETWORK} may do everything (README, \"Secure it\")");
@@ -56,8 +56,12 @@ impl Config {
         let listeners = set.listeners.iter().map(|it| {
             (it.bind.ip(), it.bind.port(), set.admits_anonymous(it), it.protocol == "PLAINTEXT")
         });
-        let only =
-            set.listeners.is_empty().then_some((self.bind_addr, self.kafka_port, true, true));
+        let only = set.listeners.is_empty().then_some((
+            self.broker.bind_addr,
+            self.broker.kafka_port,
+            true,
+            true,
+        ));
         for (ip, port, admits_anonymous, is_plaintext) in listeners.chain(only) {
             let kafka = match admits_anonymous {
                 false => "clients must authenticate".to_owned(),
@@ -65,17 +69,17 @@ impl Config {
                 true => format!("{} may {}", who(ip), self.within_acls()),
             };
             all.push((port, format!("Kafka: {kafka}")));
-            if is_plaintext && self.http_on_kafka_port {
+            if is_plaintext && self.broker.http_on_kafka_port {
                 all.push((port, HttpPort { config: self, ip, is_admin_port: false }.describe()));
             }
         }
-        all.extend(self.admin_port.zip(self.admin_http().map(|port| port.describe())));
+        all.extend(self.broker.admin_port.zip(self.admin_http().map(|port| port.describe())));
         let scheme = if set.metrics_stores().0.is_some() { "HTTPS" } else { "HTTP" };
         let metrics = match set.profile.http_needs_user {
             true => format!("{scheme}: {LOGIN}"),
             false => format!("{scheme}: {} may read metrics and health", who(self.metrics_ip())),
         };
-        all.extend(self.metrics_port.map(|port| (port, metrics)));
+        all.extend(self.broker.metrics_port.map(|port| (port, metrics)));
         all.extend(self.schema_registry_port.map(|port| (port, self.access_to_schemas())));
         all.extend(self.access_between_nodes());
         all
@@ -121,7 +125,11 @@ impl Config {
     }
 
     fn admin_http(&self) -> Option<HttpPort<'_>> {
-        self.admin_port.map(|_| HttpPort { config: self, ip: self.admin_ip(), is_admin_port: true })
+        self.broker.admin_port.map(|_| HttpPort {
+            config: self,
+            ip: self.admin_ip(),
+            is_admin_port: true,
+        })
     }
 
     fn is_anonymous_unlimited(&self) -> bool {
@@ -154,11 +162,11 @@ impl HttpPort<'_> {
         rights.extend(is_limited.then(|| config.within_acls()));
         let mut parts = vec![format!("{} may {}", who(self.ip), rights.join(", "))];
         let console =
-            if config.console_read_only { "the read-only console" } else { "the console" };
-        if config.console && !self.console_is_anonymous() {
+            if config.broker.console_read_only { "the read-only console" } else { "the console" };
+        if config.broker.console && !self.console_is_anonymous() {
             let proof = if config.security.authenticates() { "a login" } else { "the admin token" };
             parts.push(format!("{console} needs {proof}"));
-        } else if config.console && config.console_read_only {
+        } else if config.broker.console && config.broker.console_read_only {
             parts.push("the console is read-only".into());
         }
         if set.authenticates() && set.has_acls() {
@@ -181,7 +189,7 @@ impl HttpPort<'_> {
     }
 
     fn anonymous_rights(&self) -> Vec<&'static str> {
-        let records = match self.config.console_read_only {
+        let records = match self.config.broker.console_read_only {
             true => "read all records",
             false => "read, write and delete all records",
         };
@@ -192,7 +200,7 @@ impl HttpPort<'_> {
 
     /// The secrets that clients must send to this port without TLS.
     fn exposed_secrets(&self) -> Option<&'static str> {
-        match self.config.console && self.config.security.authenticates() {
+        match self.config.broker.console && self.config.security.authenticates() {
             _ if self.has_tls() => None,
             true if !self.is_admin_port && self.config.security.http_needs_tls() => None,
             true => Some("passwords and tokens are"),
@@ -202,11 +210,13 @@ impl HttpPort<'_> {
 
     fn console_is_anonymous(&self) -> bool {
         let needs_token = self.is_admin_port && self.has_token();
-        self.config.console && !self.config.security.authenticates() && !needs_token
+        self.config.broker.console && !self.config.security.authenticates() && !needs_token
     }
 
     fn admin_requests_are_anonymous(&self) -> bool {
-        !(self.has_token() || self.config.security.is_restricted() || self.config.console_read_only)
+        !(self.has_token()
+            || self.config.security.is_restricted()
+            || self.config.broker.console_read_only)
     }
 
     fn has_token(&self) -> bool {
@@ -248,9 +258,9 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         found.push("passwords and tokens are sent to the schema registry over plain HTTP: set admin_ssl_keystore_location".into());
     }
     let plaintext = config.security.listeners.iter().filter(|it| it.protocol == "PLAINTEXT");
-    let addresses = plaintext.map(|it| it.bind.ip()).chain([config.bind_addr]);
+    let addresses = plaintext.map(|it| it.bind.ip()).chain([config.broker.bind_addr]);
     let ports = addresses.map(|ip| HttpPort { config, ip, is_admin_port: false });
-    if let Some(secrets) = ports.filter(|_| config.http_on_kafka_port).find_map(exposed) {
+    if let Some(secrets) = ports.filter(|_| config.broker.http_on_kafka_port).find_map(exposed) {
         found.push(format!(
             "{secrets} sent to the Kafka port over plain HTTP: set http_on_kafka_port = false, and \
              use an admin_port with admin_ssl_keystore_location"

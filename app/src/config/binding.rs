@@ -26,17 +26,17 @@ impl Resolver {
         let is_host_name = entry(values, "advertised_addr").2 == Origin::Member;
         let why = match (self.installed_default(), local_hosts(config, is_host_name)) {
             (Some(address), _) => {
-                config.bind_addr = address;
+                config.broker.bind_addr = address;
                 format!("environment {DEFAULT_VARIABLE}")
             }
             (None, None) => {
-                config.bind_addr = Ipv4Addr::UNSPECIFIED.into();
+                config.broker.bind_addr = Ipv4Addr::UNSPECIFIED.into();
                 "default with an advertised host or in a cluster".to_owned()
             }
             (None, Some(hosts)) => {
                 if is_host_name {
                     // The machine's name may have an address on which the node does not listen.
-                    config.advertised_addr = Some("localhost".to_owned());
+                    config.broker.advertised_addr = Some("localhost".to_owned());
                     entry(values, "advertised_addr").1 = Some(Value::Text("localhost".to_owned()));
                 }
                 bind_loopback(config, &hosts);
@@ -44,7 +44,7 @@ impl Resolver {
             }
         };
         *entry(values, KEY) =
-            (KEY, Some(Value::Text(config.bind_addr.to_string())), Origin::Host(why));
+            (KEY, Some(Value::Text(config.broker.bind_addr.to_string())), Origin::Host(why));
     }
 
     fn installed_default(&mut self) -> Option<IpAddr> {
@@ -69,7 +69,7 @@ fn local_hosts(config: &Config, is_host_name: bool) -> Option<Vec<String>> {
     let endpoints =
         listeners::entries(&config.security.advertised_text).flat_map(listeners::endpoint);
     let mut own = Vec::from_iter(endpoints.map(|(_, host, _)| host.to_owned()));
-    own.extend(config.advertised_addr.clone().filter(|_| !is_host_name));
+    own.extend(config.broker.advertised_addr.clone().filter(|_| !is_host_name));
     let mut others = Vec::new();
     if let Some(cluster) = config.cluster() {
         own.extend(config.own_peer().filter(|_| !config.peers.is_empty()).map(|it| it.host));
@@ -102,8 +102,8 @@ fn bind_loopback(config: &mut Config, hosts: &[String]) {
             all.push(address);
         }
     }
-    config.bind_addr = all.remove(0);
-    (config.more_bind_addrs, config.is_local_by_default) = (all, true);
+    config.broker.bind_addr = all.remove(0);
+    (config.broker.more_bind_addrs, config.is_local_by_default) = (all, true);
 }
 
 /// Whether a name or an IP address means this machine, wherever it is read (RFC 6761).
@@ -140,7 +140,7 @@ mod tests {
 
     fn bound(settings: &str, installed: &str) -> String {
         let config = with(settings, installed).unwrap_or_else(|it| panic!("{settings}: {it:?}"));
-        let all = [config.bind_addr].into_iter().chain(config.more_bind_addrs);
+        let all = [config.broker.bind_addr].into_iter().chain(config.broker.more_bind_addrs);
         Vec::from_iter(all.map(|it| it.to_string())).join(" ")
     }
 
@@ -190,7 +190,8 @@ mod tests {
 
     #[test]
     fn a_node_on_loopback_does_not_advertise_the_name_of_its_machine() {
-        let advertised = |settings, installed| with(settings, installed).unwrap().advertised_addr;
+        let advertised =
+            |settings, installed| with(settings, installed).unwrap().broker.advertised_addr;
         assert_eq!(advertised("join=localhost", "").unwrap(), "localhost");
         assert_eq!(advertised("join=localhost bind_addr=0.0.0.0", "").unwrap(), "node7");
         assert_eq!(advertised("join=localhost", "0.0.0.0").unwrap(), "node7");

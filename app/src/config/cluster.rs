@@ -79,7 +79,7 @@ impl Config {
             return Some(Method::Dns { srv, server: self.dns_server });
         }
         if self.has_gossip() {
-            let usual = SocketAddr::new(self.bind_addr, GOSSIP_PORT);
+            let usual = SocketAddr::new(self.broker.bind_addr, GOSSIP_PORT);
             // As in other systems with gossip, `join` names gossip ports then.
             let raft_port = format!(":{RAFT_PORT}");
             let told = |address: &String| match address.strip_suffix(&raft_port) {
@@ -113,7 +113,7 @@ impl Config {
         let join: Vec<_> =
             addresses.iter().chain(&self.join).filter(has_gossip_port).cloned().collect();
         if !join.is_empty() {
-            let bind = SocketAddr::new(self.bind_addr, GOSSIP_PORT);
+            let bind = SocketAddr::new(self.broker.bind_addr, GOSSIP_PORT);
             let gossip = GossipOptions { bind, join, key: self.gossip_key.clone() };
             return Some(Method::AddressesOrGossip { addresses, gossip });
         }
@@ -135,25 +135,28 @@ impl Config {
 
     /// This node as the others of its cluster know it, if nobody lists it.
     fn unlisted_peer(&self) -> PeerOptions {
-        let kafka_port = self.advertised_port.unwrap_or(self.kafka_port);
+        let kafka_port = self.broker.advertised_port.unwrap_or(self.broker.kafka_port);
         PeerOptions {
             node: NodeId(self.node_id),
-            host: self.advertised_addr.clone().unwrap_or_default(),
+            host: self.broker.advertised_addr.clone().unwrap_or_default(),
             kafka_port,
             // Port 65535 has no next one: the checks name that it is used twice.
-            raft_port: self.security.raft_port.unwrap_or(self.kafka_port.saturating_add(1)),
+            raft_port: self.security.raft_port.unwrap_or(self.broker.kafka_port.saturating_add(1)),
         }
     }
 
     /// Adds this node's Kafka port to its entry in `peers`, if that omits it.
     pub(super) fn complete_own_peer(&mut self) {
         let is_own = |peer: &&mut PeerOptions| peer.node.0 == self.node_id && peer.kafka_port == 0;
-        self.peers.iter_mut().filter(is_own).for_each(|peer| peer.kafka_port = self.kafka_port);
+        self.peers
+            .iter_mut()
+            .filter(is_own)
+            .for_each(|peer| peer.kafka_port = self.broker.kafka_port);
     }
 
     /// The address of the Raft port.
     pub(crate) fn raft_ip(&self) -> IpAddr {
-        self.raft_addr.unwrap_or(self.bind_addr)
+        self.broker.raft_addr.unwrap_or(self.broker.bind_addr)
     }
 
     /// This node as the cluster lists it; none if it stands alone.
@@ -407,7 +410,7 @@ pub(crate) fn contradictions(config: &Config) -> Vec<String> {
 /// The ports that this node listens on must differ, also where a proxy gives them other numbers.
 fn ports_of_this_node(config: &Config) -> Option<String> {
     let own = config.own_peer()?;
-    if config.kafka_port == 0 {
+    if config.broker.kafka_port == 0 {
         let listed = own.kafka_port;
         return Some(format!(
             "kafka_port is 0, which selects any free port, and others are told port {listed}\n  \
@@ -422,7 +425,8 @@ fn ports_of_this_node(config: &Config) -> Option<String> {
             own.node, own.kafka_port
         ));
     }
-    let taken = [("kafka_port", Some(config.kafka_port)), ("admin_port", config.admin_port)];
+    let taken =
+        [("kafka_port", Some(config.broker.kafka_port)), ("admin_port", config.broker.admin_port)];
     let (name, _) = taken.into_iter().find(|(_, port)| *port == Some(raft))?;
     // That the list itself has one port twice is said already.
     (name != "kafka_port" || own.kafka_port != raft).then(|| {
@@ -520,8 +524,8 @@ mod tests {
     #[test]
     fn the_list_of_peers_gives_the_defaults_of_a_member() {
         let config = with(&[("peers", THREE), ("node_id", "3")]).unwrap().config;
-        assert_eq!(config.advertised_addr.as_deref(), Some("10.0.0.3"));
-        assert_eq!((config.advertised_port, config.kafka_port), (Some(9192), 9192));
+        assert_eq!(config.broker.advertised_addr.as_deref(), Some("10.0.0.3"));
+        assert_eq!((config.broker.advertised_port, config.broker.kafka_port), (Some(9192), 9192));
         assert_eq!(config.own_peer().unwrap().raft_port, 7000);
         let kafka = |name: &str| config.kafka.get(name).map(String::as_str);
         assert_eq!(kafka("default.replication.factor"), Some("3"));
@@ -682,7 +686,7 @@ mod tests {
         let config = resolved.config;
         // Found by the name of this machine.
         assert_eq!(config.node_id, 2);
-        assert_eq!((config.kafka_port, config.advertised_port), (19092, Some(9092)));
+        assert_eq!((config.broker.kafka_port, config.broker.advertised_port), (19092, Some(9092)));
         assert_eq!(config.kafka["min.insync.replicas"], "1");
         assert_eq!(config.kafka["offsets.topic.replication.factor"], "3");
     }
@@ -691,8 +695,8 @@ mod tests {
     fn a_disabled_cluster_leaves_the_node_alone() {
         let resolved = with(&[("peers", THREE), ("enabled", "false")]).unwrap();
         assert_eq!(resolved.config.cluster(), None);
-        assert_eq!((resolved.config.node_id, resolved.config.kafka_port), (1, 9092));
-        assert_eq!(resolved.config.advertised_addr, None);
+        assert_eq!((resolved.config.node_id, resolved.config.broker.kafka_port), (1, 9092));
+        assert_eq!(resolved.config.broker.advertised_addr, None);
         assert!(resolved.warnings[0].contains("stands alone"), "{:?}", resolved.warnings);
     }
 

@@ -29,15 +29,18 @@ const SIGNS_OF_DATA: [&str; 3] = ["layout", "node", WAL_FOLDER];
 impl Config {
     /// `data_dir`, then `more_data_dirs`.
     pub(crate) fn data_dirs(&self) -> impl Iterator<Item = &Path> {
-        [&self.data_dir].into_iter().chain(&self.more_data_dirs).map(|path| path.as_path())
+        [&self.broker.data_dir]
+            .into_iter()
+            .chain(&self.broker.more_data_dirs)
+            .map(|path| path.as_path())
     }
 
     /// Takes `offline_data_dirs` out of `more_data_dirs`. Returns a mistake if one is not there.
     pub(super) fn separate_offline_dirs(&mut self) -> Option<String> {
-        self.offline_data_dirs.sort();
-        self.offline_data_dirs.dedup();
+        self.broker.offline_data_dirs.sort();
+        self.broker.offline_data_dirs.dedup();
         if let Some(path) =
-            self.offline_data_dirs.iter().find(|it| !self.more_data_dirs.contains(it))
+            self.broker.offline_data_dirs.iter().find(|it| !self.broker.more_data_dirs.contains(it))
         {
             return Some(format!(
                 "offline_data_dirs names {}, but more_data_dirs does not: write it as there. A node \
@@ -45,7 +48,7 @@ impl Config {
                 path.display()
             ));
         }
-        self.more_data_dirs.retain(|path| !self.offline_data_dirs.contains(path));
+        self.broker.more_data_dirs.retain(|path| !self.broker.offline_data_dirs.contains(path));
         None
     }
 }
@@ -73,7 +76,7 @@ fn choose_with(
     let Some(default) = variable.map(Path::new).or(is_of_unit.then_some(unit_folder)) else {
         return Ok(None);
     };
-    let named = resolved.config.data_dir.clone();
+    let named = resolved.config.broker.data_dir.clone();
     let mut take_default = |why: &str| {
         resolved.derive(KEY, Value::Text(default.display().to_string()), why);
     };
@@ -190,10 +193,10 @@ mod tests {
             let mut resolved = resolve(&sources).unwrap();
             if *resolved.origin(KEY) == Origin::Default {
                 // The real ./data has records once a broker has run in this checkout.
-                resolved.config.data_dir = self.path("data");
+                resolved.config.broker.data_dir = self.path("data");
             }
             match choose_with(&mut resolved, &sources.environment, (&file, &self.path("old"))) {
-                Ok(warning) => (resolved.config.data_dir, warning.unwrap_or_default()),
+                Ok(warning) => (resolved.config.broker.data_dir, warning.unwrap_or_default()),
                 Err(failure) => (PathBuf::new(), failure.to_string()),
             }
         }

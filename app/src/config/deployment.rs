@@ -31,7 +31,7 @@ pub(crate) fn unused_volume(config: &Config, mounts: &Mounts) -> Option<String> 
     let is_used = |point: &Path| config.data_dirs().any(|it| it.starts_with(point));
     let mut points = mounts.iter().filter(|it| !it.has_option("ro")).map(|it| &it.point);
     let volume = points.find(|it| is_for_data(it) && !is_used(it))?.display();
-    (config.data_dir == Path::new(IMAGE_DATA_DIR)).then(|| {
+    (config.broker.data_dir == Path::new(IMAGE_DATA_DIR)).then(|| {
         format!(
             "a volume is mounted at {volume}, but the records go to {IMAGE_DATA_DIR}, which may be \
              lost with the container\n  hint: mount the volume at {IMAGE_DATA_DIR} instead, after \
@@ -44,7 +44,7 @@ pub(crate) fn unused_volume(config: &Config, mounts: &Mounts) -> Option<String> 
 /// Finds an advertised host that is no name or address, such as `${POD_NAME}` or `<host>`.
 pub(crate) fn placeholder(config: &Config) -> Option<String> {
     let listeners = config.security.listeners.iter().filter_map(|it| it.advertised.as_ref());
-    let hosts = listeners.map(|(host, _)| host).chain(&config.advertised_addr);
+    let hosts = listeners.map(|(host, _)| host).chain(&config.broker.advertised_addr);
     let peer = config.own_peer();
     let mut hosts = hosts.chain(peer.iter().map(|peer| &peer.host));
     // Only an IPv6 address can have a zone.

@@ -11,12 +11,12 @@ use super::Config;
 impl Config {
     /// Where the admin port listens.
     pub(crate) fn admin_ip(&self) -> IpAddr {
-        self.admin_addr.unwrap_or(self.bind_addr)
+        self.broker.admin_addr.unwrap_or(self.broker.bind_addr)
     }
 
     /// Where the metrics port listens.
     pub(crate) fn metrics_ip(&self) -> IpAddr {
-        self.metrics_addr.unwrap_or(self.bind_addr)
+        self.broker.metrics_addr.unwrap_or(self.broker.bind_addr)
     }
 
     /// Where the schema registry listens.
@@ -27,13 +27,14 @@ impl Config {
     /// Whoever reaches the Kafka port can write `_schemas` without the token. At another address, others may reach this port.
     pub(crate) fn schema_registry_needs_token(&self) -> bool {
         let ip = self.schema_registry_ip();
-        self.security.admin_token_file.is_some() && ip != self.bind_addr && !ip.is_loopback()
+        self.security.admin_token_file.is_some() && ip != self.broker.bind_addr && !ip.is_loopback()
     }
 
     /// Says why monitors without a user get nothing from the admin port, unless they have the metrics port.
     pub(super) fn closed_admin_port(&self) -> Option<String> {
         let set = &self.security;
-        let has_only_admin_port = self.admin_port.is_some() && self.metrics_port.is_none();
+        let has_only_admin_port =
+            self.broker.admin_port.is_some() && self.broker.metrics_port.is_none();
         (has_only_admin_port && set.http_needs_user() && !set.profile.http_needs_user).then(|| {
             "the admin port shows metrics and status only to users with Describe on the cluster: give \
              monitors a user or a metrics_port, or set http_anonymous_reads"
@@ -49,7 +50,7 @@ impl Config {
     pub(crate) fn published_hosts(&self) -> Vec<String> {
         let listeners = self.security.listeners.iter().filter_map(|it| it.advertised.clone());
         let mut hosts = Vec::from_iter(listeners.map(|(host, _)| host));
-        hosts.extend(self.advertised_addr.clone());
+        hosts.extend(self.broker.advertised_addr.clone());
         hosts.extend(self.own_peer().map(|peer| peer.host.clone()));
         hosts.extend(self.console_url().map(|url| url.host));
         hosts.extend(self.http_hosts.clone());
@@ -60,12 +61,12 @@ impl Config {
 pub(super) fn contradictions(config: &Config) -> Vec<String> {
     let listeners = config.security.listeners.iter().map(|it| ("a listener", Some(it.bind.port())));
     let own = [
-        ("metrics_port", config.metrics_port),
+        ("metrics_port", config.broker.metrics_port),
         ("schema_registry_port", config.schema_registry_port),
     ];
     let others = listeners.chain([
-        ("kafka_port", Some(config.kafka_port)),
-        ("admin_port", config.admin_port),
+        ("kafka_port", Some(config.broker.kafka_port)),
+        ("admin_port", config.broker.admin_port),
         ("this node's raft_port", config.own_peer().map(|peer| peer.raft_port)),
         own[0],
     ]);

@@ -1,4 +1,7 @@
 //! The table of all options, in the order of the reference.
+//!
+//! An entry is the whole declaration of a setting. Its closure stores the value where the code that uses
+//! it reads it: in `config.broker` for the broker, and in another field of `config` for this process.
 
 mod kept;
 mod object_store;
@@ -83,7 +86,7 @@ const BROKER: &[Key] = &[
         Default::Unset("the local address that the client connected to"),
         "The host name or IP address that the broker advertises to clients. Set it when clients \
          connect through a DNS name, a proxy or a container's published port.",
-        |config, value| config.advertised_addr = Some(value.text()),
+        |config, value| config.broker.advertised_addr = Some(value.text()),
     )
     .in_cluster("this node's address in the peer list; without a peer list, the host name"),
     key(
@@ -92,7 +95,7 @@ const BROKER: &[Key] = &[
         Kind::Integer { min: 1, max: 65_535 },
         Default::Unset("the port that the broker listens on"),
         "The port that the broker advertises to clients.",
-        |config, value| config.advertised_port = Some(value.number()),
+        |config, value| config.broker.advertised_port = Some(value.number()),
     )
     .in_cluster("this node's port in the peer list"),
     Key { name: "rack", aliases: &["broker_rack"], ..kafka(Section::Node, "broker_rack") },
@@ -103,7 +106,7 @@ const BROKER: &[Key] = &[
         Default::Is("9092"),
         "The port of the Kafka listener, which by default also serves HTTP. 0 selects a free port \
          and prints it.",
-        |config, value| config.kafka_port = value.number(),
+        |config, value| config.broker.kafka_port = value.number(),
     )
     .in_cluster("this node's port in the peer list"),
     key(
@@ -114,7 +117,7 @@ const BROKER: &[Key] = &[
         "The IP address to listen on. 0.0.0.0 binds all interfaces, including IPv6. \
          CHRONIK_DEFAULT_BIND_ADDR overrides the default, and the container image sets it to \
          0.0.0.0.",
-        |config, value| config.bind_addr = value.address(),
+        |config, value| config.broker.bind_addr = value.address(),
     )
     .in_cluster("0.0.0.0, unless the settings name addresses of nodes and all of them are loopback"),
     key(
@@ -125,7 +128,7 @@ const BROKER: &[Key] = &[
         "The port of a separate HTTP admin listener. It serves metrics, health checks, the \
          cluster administration endpoints and, unless `console` is false, the web console and its \
          JSON API, which can read and write records. 0 selects a free port and prints it.",
-        |config, value| config.admin_port = Some(value.number()),
+        |config, value| config.broker.admin_port = Some(value.number()),
     ),
     key(
         Section::Node,
@@ -133,7 +136,7 @@ const BROKER: &[Key] = &[
         Kind::Address,
         Default::Unset("the bind address of the Kafka listener"),
         "The IP address that the admin listener binds, such as 127.0.0.1 or a private address.",
-        |config, value| config.admin_addr = Some(value.address()),
+        |config, value| config.broker.admin_addr = Some(value.address()),
     ),
     key(
         Section::Node,
@@ -142,7 +145,7 @@ const BROKER: &[Key] = &[
         Default::Unset("no metrics listener"),
         "The port of an HTTP listener that serves only metrics and health checks. Use it for \
          Prometheus and probes. 0 selects a free port and prints it.",
-        |config, value| config.metrics_port = Some(value.number()),
+        |config, value| config.broker.metrics_port = Some(value.number()),
     ),
     key(
         Section::Node,
@@ -150,7 +153,7 @@ const BROKER: &[Key] = &[
         Kind::Address,
         Default::Unset("the bind address of the Kafka listener"),
         "The IP address that the metrics listener binds.",
-        |config, value| config.metrics_addr = Some(value.address()),
+        |config, value| config.broker.metrics_addr = Some(value.address()),
     ),
     key(
         Section::Node,
@@ -159,7 +162,7 @@ const BROKER: &[Key] = &[
         Default::Is("true"),
         "Whether the Kafka port also serves HTTP: metrics, health checks, the cluster \
          administration endpoints and the web console.",
-        |config, value| config.http_on_kafka_port = value.flag(),
+        |config, value| config.broker.http_on_kafka_port = value.flag(),
     ),
     key(
         Section::Node,
@@ -168,7 +171,7 @@ const BROKER: &[Key] = &[
         Default::Is("true"),
         "Whether the HTTP ports serve the web console and its JSON API, which can read and write \
          records. Use the same value on all nodes.",
-        |config, value| config.console = value.flag(),
+        |config, value| config.broker.console = value.flag(),
     ),
     key(
         Section::Node,
@@ -178,7 +181,7 @@ const BROKER: &[Key] = &[
         "Whether this node's web console and JSON API reject every change, including produced \
          records. The cluster administration endpoints then require admin_token_file. Kafka \
          clients are not affected.",
-        |config, value| config.console_read_only = value.flag(),
+        |config, value| config.broker.console_read_only = value.flag(),
     ),
     key(
         Section::Node,
@@ -221,7 +224,7 @@ const BROKER: &[Key] = &[
          CHRONIK_DEFAULT_DATA_DIR overrides the default: the systemd unit sets it to \
          /var/lib/chronik, and the container image to /data. A node that has data in that default \
          directory keeps using it until you move the data.",
-        |config, value| config.data_dir = value.text().into(),
+        |config, value| config.broker.data_dir = value.text().into(),
     ),
     key(
         Section::Node,
@@ -233,7 +236,7 @@ const BROKER: &[Key] = &[
          directory or change its path, but the node fails to start if a directory that it has \
          used is missing. A node keeps running if the disk of one of them fails.",
         |config, value| {
-            config.more_data_dirs =
+            config.broker.more_data_dirs =
                 value.text().split(',').map(|path| path.trim().into()).collect();
         },
     ),
@@ -245,7 +248,7 @@ const BROKER: &[Key] = &[
         "Entries of more_data_dirs that the node starts without, because their disks have \
          failed. Their replicas are offline until they are re-replicated or the directory returns.",
         |config, value| {
-            config.offline_data_dirs =
+            config.broker.offline_data_dirs =
                 value.text().split(',').map(|path| path.trim().into()).collect();
         },
     ),
@@ -268,7 +271,7 @@ const BROKER: &[Key] = &[
          the partitions across all shards; use it if a single core is the bottleneck. The default \
          is 5 with three shards, 4 with four, and 1 with more shards or with several data \
          directories. The value on the node that receives the topic creation request applies.",
-        |config, value| config.partitions_per_shard = value.number(),
+        |config, value| config.broker.partitions_per_shard = value.number(),
     ),
     key(
         Section::Node,
@@ -327,7 +330,7 @@ const BROKER: &[Key] = &[
         "The maximum round-trip time (RTT) between any two nodes. Set it to the same value on all \
          nodes if the cluster spans datacentres: the timings of gossip, elections, transactions \
          and replica catch-up are derived from it.",
-        |config, value| config.replication.timings = Timings::for_round_trip(value.millis()),
+        |config, value| config.broker.replication.timings = Timings::for_round_trip(value.millis()),
     ),
     key(
         Section::Cluster,
@@ -337,7 +340,7 @@ const BROKER: &[Key] = &[
         "The replication throttle: the bytes per second that this node sends to replicas that are \
          catching up or being reassigned, on top of the produce traffic of their partitions. 0 \
          means unlimited. Replicas that clients are waiting for are never throttled.",
-        |config, value| config.replication.catch_up_bytes_per_second = value.number(),
+        |config, value| config.broker.replication.catch_up_bytes_per_second = value.number(),
     ),
     key(
         Section::Cluster,
@@ -349,7 +352,7 @@ const BROKER: &[Key] = &[
          host. If the leader's process exits, failover starts immediately. The default rises to \
          20 times network.round_trip_ms, and a value below 10 times the round-trip time is \
          rejected.",
-        |config, value| config.replication.election_timeout = value.millis(),
+        |config, value| config.broker.replication.election_timeout = value.millis(),
     ),
     key(
         Section::Cluster,
@@ -357,7 +360,7 @@ const BROKER: &[Key] = &[
         Kind::Millis { min: 10, max: 10_000 },
         Default::Is("200"),
         "The Raft heartbeat interval. It must not exceed a third of raft.election_timeout_ms.",
-        |config, value| config.replication.heartbeat_interval = value.millis(),
+        |config, value| config.broker.replication.heartbeat_interval = value.millis(),
     ),
     key(
         Section::Cluster,
@@ -366,7 +369,7 @@ const BROKER: &[Key] = &[
         Default::Is("512"),
         "The number of metadata log entries between Raft snapshots. On startup, a node replays \
          the entries after the latest snapshot.",
-        |config, value| config.replication.snapshot_threshold = value.number(),
+        |config, value| config.broker.replication.snapshot_threshold = value.number(),
     ),
     kafka(Section::Cluster, "address_change_leader_delay_ms"),
     key(
@@ -376,7 +379,7 @@ const BROKER: &[Key] = &[
         Default::Is("10000"),
         "How long a follower can lag behind the leader before it is removed from the in-sync \
          replica set (ISR). Only replicas in the ISR count towards min_insync_replicas.",
-        |config, value| config.replication.lag_max = value.millis(),
+        |config, value| config.broker.replication.lag_max = value.millis(),
     ),
     key(
         Section::Cluster,
@@ -385,7 +388,7 @@ const BROKER: &[Key] = &[
         Default::Is("10000"),
         "How many record batches a follower can lag behind the leader before it is removed from \
          the in-sync replica set (ISR).",
-        |config, value| config.replication.lag_max_entries = value.number(),
+        |config, value| config.broker.replication.lag_max_entries = value.number(),
     ),
     key(
         Section::Cluster,
@@ -394,7 +397,7 @@ const BROKER: &[Key] = &[
         Default::Is("500"),
         "The interval at which leaders update the in-sync replica set (ISR). It must not exceed \
          isr.max_lag_ms.",
-        |config, value| config.replication.lag_check_interval = value.millis(),
+        |config, value| config.broker.replication.lag_check_interval = value.millis(),
     ),
     key(
         Section::Cluster,
@@ -404,7 +407,7 @@ const BROKER: &[Key] = &[
         "Whether a node with an empty data directory automatically replaces the member with the \
          same ID, once that member has been unreachable for 30 seconds and no partition depends \
          on it. A decommissioned pod rejoins as a new node.",
-        |config, value| config.healing.replace_nodes = value.flag(),
+        |config, value| config.broker.healing.replace_nodes = value.flag(),
     ),
     key(
         Section::Cluster,
@@ -413,7 +416,7 @@ const BROKER: &[Key] = &[
         Default::Is("true"),
         "Whether this node automatically deletes and re-replicates a corrupt replica, provided \
          that the partition's other replicas are healthy.",
-        |config, value| config.healing.refill_replicas = value.flag(),
+        |config, value| config.broker.healing.refill_replicas = value.flag(),
     ),
     key(
         Section::Cluster,
@@ -422,7 +425,7 @@ const BROKER: &[Key] = &[
         Default::Is("4194304"),
         "The rate, in bytes per second, at which this node scrubs its segments in the background \
          to detect corruption. 0 disables scrubbing.",
-        |config, value| config.healing.scan_bytes_per_second = value.number(),
+        |config, value| config.broker.healing.scan_bytes_per_second = value.number(),
     ),
     key(
         Section::Cluster,
@@ -432,7 +435,7 @@ const BROKER: &[Key] = &[
         "Whether to restore rack-aware placement automatically, by reassigning replicas to racks \
          that have no replica of the partition. A target node must have been up for five minutes. \
          This also overrides manual assignments.",
-        |config, value| config.healing.repair_racks = value.flag(),
+        |config, value| config.broker.healing.repair_racks = value.flag(),
     ),
     key(
         Section::Cluster,
@@ -609,7 +612,7 @@ const BROKER: &[Key] = &[
         "Whether the broker decompresses every produced batch to validate its records, as Kafka \
          does. `false` saves that CPU time by trusting plausible batch headers, but a faulty \
          producer can then store records that consumers cannot read.",
-        |config, value| config.validate_compressed_batches = value.flag(),
+        |config, value| config.broker.validate_compressed_batches = value.flag(),
     ),
     key(
         Section::Durability,
@@ -620,7 +623,7 @@ const BROKER: &[Key] = &[
          the records are durable on disk. `relaxed`: when they are in memory, with acks=all on a \
          majority of the replicas, so a crash can lose acknowledged records. A topic's \
          write.caching overrides it.",
-        |config, value| config.acknowledge = value.word(&ACKNOWLEDGE),
+        |config, value| config.broker.acknowledge = value.word(&ACKNOWLEDGE),
     ),
     key(
         Section::Durability,
@@ -630,7 +633,7 @@ const BROKER: &[Key] = &[
         "The fsync method of the write-ahead log (WAL): O_DSYNC writes, or writes followed by \
          fdatasync. `auto` benchmarks both, and selects O_DSYNC unless it takes 1.5 times \
          as long.",
-        |config, value| config.wal_flush = value.word(&WAL_FLUSH),
+        |config, value| config.broker.wal_flush = value.word(&WAL_FLUSH),
     ),
     key(
         Section::Durability,
@@ -641,7 +644,7 @@ const BROKER: &[Key] = &[
          so WAL writes do not depend on free disk space. With more than two shards, the default \
          is 512 MiB per shard, capped at 5% of the disk and 25% of its free space. Each shard takes \
          at least 16 MiB.",
-        |config, value| config.wal_budget_bytes = value.number(),
+        |config, value| config.broker.wal_budget_bytes = value.number(),
     ),
     kafka(Section::Durability, "wal_keep_files"),
     key(
@@ -651,7 +654,7 @@ const BROKER: &[Key] = &[
         Default::Is("131072"),
         "The minimum size of a record batch that is written only once, directly to its segment. \
          Smaller batches are written to the write-ahead log first.",
-        |config, value| config.staged_min_bytes = value.number(),
+        |config, value| config.broker.staged_min_bytes = value.number(),
     ),
     key(
         Section::Durability,
@@ -660,7 +663,7 @@ const BROKER: &[Key] = &[
         Default::Is("1073741824"),
         "The free disk space below which the broker rejects produce requests with a retriable \
          error. Fetches, deletions and retention continue.",
-        |config, value| config.disk_reserve_bytes = value.number(),
+        |config, value| config.broker.disk_reserve_bytes = value.number(),
     ),
     kafka(Section::Groups, "group_min_session_timeout_ms"),
     kafka(Section::Groups, "group_max_session_timeout_ms"),
@@ -740,7 +743,7 @@ const BROKER: &[Key] = &[
          exhausted, the broker applies backpressure: it stops reading from clients until memory \
          is released. The default is capped at a quarter of the memory. With more than eight \
          shards, it grows to 64 MiB per shard, up to an eighth of the memory.",
-        |config, value| config.request_memory_bytes = value.number(),
+        |config, value| config.broker.request_memory_bytes = value.number(),
     ),
     kafka(Section::Limits, "max_connections"),
     kafka(Section::Limits, "max_connections_per_ip"),

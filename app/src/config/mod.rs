@@ -34,14 +34,12 @@ mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use rt::IoBackend;
-use shards::config::{
-    Acknowledge, Bootstrap, FlushMode, HealingOptions, PeerOptions, ReplicationOptions,
-};
+use shards::config::{Bootstrap, Options, PeerOptions};
 use shards::metadata::NodeId;
 
 use crate::input::{path, word};
@@ -74,34 +72,18 @@ const HOST_VARIABLES: [&str; 3] =
     [binding::DEFAULT_VARIABLE, data_dir::DEFAULT_VARIABLE, crate::host::cgroup::ROOT_VARIABLE];
 
 /// Everything that can be set, checked. Fields are named as in the file; units end their names.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, std::default::Default)]
 pub(crate) struct Config {
+    /// The settings that the broker takes as they are. The other fields of `Config` are those that
+    /// this process uses, or converts first. The results of that, such as `security`, `cluster` and
+    /// `settings`, are never stored here: `standalone` adds them to a copy.
+    pub broker: Options,
     pub node_id: i32,
-    /// `None`: clients get the address to which they connected.
-    pub advertised_addr: Option<String>,
-    /// `None`: the port that is listened on.
-    pub advertised_port: Option<u16>,
-    /// 0 takes a free port.
-    pub kafka_port: u16,
-    pub bind_addr: IpAddr,
-    /// Whether `bind_addr` is loopback because no setting has asked for more.
+    /// Whether `broker.bind_addr` is loopback because no setting has asked for more.
     pub is_local_by_default: bool,
-    /// Then each TCP port at `bind_addr` listens on these loopback addresses too.
-    pub more_bind_addrs: Vec<IpAddr>,
-    /// `None`: the Raft port is at `bind_addr`.
-    pub raft_addr: Option<IpAddr>,
-    /// `None`: HTTP has no listener of its own.
-    pub admin_port: Option<u16>,
-    pub admin_addr: Option<IpAddr>,
-    /// `None`: metrics and health have no listener of their own.
-    pub metrics_port: Option<u16>,
     pub schema_registry_port: Option<u16>,
     pub schema_registry_addr: Option<IpAddr>,
     pub schemas_max_bytes: u64,
-    pub metrics_addr: Option<IpAddr>,
-    pub http_on_kafka_port: bool,
-    pub console: bool,
-    pub console_read_only: bool,
     pub console_url: Option<String>,
     pub link_sources_dir: Option<PathBuf>,
     /// Host names that HTTP requests may use, besides those that the broker knows.
@@ -111,8 +93,6 @@ pub(crate) struct Config {
     pub cluster_name: String,
     pub cluster_id: Option<String>,
     pub peers: Vec<PeerOptions>,
-    pub replication: ReplicationOptions,
-    pub healing: HealingOptions,
     pub bootstrap: Bootstrap,
     pub force_bootstrap: bool,
     /// `HOST:PORT` of nodes whose cluster this one joins.
@@ -140,26 +120,11 @@ pub(crate) struct Config {
     pub is_pod: bool,
     /// Whether `node_id` means nothing until [`Config::choose_node_id`] is called.
     pub lacks_node_id: bool,
-    pub data_dir: PathBuf,
-    /// Without `offline_data_dirs`.
-    pub more_data_dirs: Vec<PathBuf>,
-    pub offline_data_dirs: Vec<PathBuf>,
-    pub partitions_per_shard: usize,
     /// `None`: one per CPU of the affinity mask.
     pub shards: Option<u16>,
     /// `None`: io_uring where it works, and epoll elsewhere.
     pub io_backend: Option<IoBackend>,
-    pub acknowledge: Acknowledge,
-    pub validate_compressed_batches: bool,
-    pub wal_flush: FlushMode,
-    pub wal_budget_bytes: u64,
-    pub staged_min_bytes: u32,
-    pub disk_reserve_bytes: u64,
     pub cache_memory_bytes: u64,
-    pub request_memory_bytes: u64,
-    pub kept: shards::config::KeptLimits,
-    pub consumer_lag_series_max: u32,
-    pub partition_series_max: Option<u64>,
     pub log_filter: String,
     pub kafka_environment: bool,
     pub conversion_incomplete: bool,
@@ -426,7 +391,7 @@ impl Resolver {
     fn finish(mut self, file: Option<PathBuf>) -> Result<Resolved, Vec<Mistake>> {
         let surroundings = std::mem::take(&mut self.surroundings);
         let (is_pod, lacks_node_id) = (self.is_pod, self.lacks_node_id);
-        let mut config = Config { is_pod, lacks_node_id, surroundings, ..Config::unset() };
+        let mut config = Config { is_pod, lacks_node_id, surroundings, ..Config::default() };
         let mut values = Vec::with_capacity(KEYS.len());
         for key in KEYS {
             let (value, origin) = match self.chosen.remove(key.name) {
@@ -516,7 +481,7 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
             number(election)
         ));
     }
-    found.extend(round_trip::contradiction(&config.replication));
+    found.extend(round_trip::contradiction(&config.broker.replication));
     if number("isr.check_interval_ms") > number("isr.max_lag_ms") {
         found.push(
             "isr.check_interval_ms is above isr.max_lag_ms: replicas would be looked at too rarely \
@@ -524,7 +489,8 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
                 .into(),
         );
     }
-    let advertised = config.advertised_addr.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
+    let advertised =
+        config.broker.advertised_addr.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
     if advertised.is_some_and(|address| address.is_unspecified()) {
         found.push(
             "advertised_addr is the wildcard address, to which no client can connect\n  hint: set \
@@ -583,80 +549,6 @@ impl Key {
                 Err(message) => unreachable!("default of {}: {message}", self.name),
             },
             Default::Unset(_) => None,
-        }
-    }
-}
-
-impl Config {
-    /// A configuration before the registry's defaults are put in.
-    fn unset() -> Config {
-        Config {
-            node_id: 0,
-            advertised_addr: None,
-            advertised_port: None,
-            kafka_port: 0,
-            bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-            is_local_by_default: false,
-            more_bind_addrs: Vec::new(),
-            raft_addr: None,
-            admin_port: None,
-            admin_addr: None,
-            metrics_port: None,
-            schema_registry_port: None,
-            schema_registry_addr: None,
-            schemas_max_bytes: 0,
-            metrics_addr: None,
-            http_on_kafka_port: false,
-            console: false,
-            console_read_only: false,
-            console_url: None,
-            link_sources_dir: None,
-            http_hosts: Vec::new(),
-            enabled: None,
-            cluster_name: String::new(),
-            cluster_id: None,
-            peers: Vec::new(),
-            replication: ReplicationOptions::default(),
-            healing: HealingOptions::default(),
-            bootstrap: Bootstrap::No,
-            force_bootstrap: false,
-            join: Vec::new(),
-            discovery_srv: None,
-            dns_server: None,
-            gossip_bind: None,
-            gossip_join: Vec::new(),
-            gossip_key: None,
-            gossip_key_file: None,
-            retry_join: None,
-            discovery: None,
-            surroundings: BTreeMap::new(),
-            bootstrap_expect: None,
-            bootstrap_timeout_ms: None,
-            is_pod: false,
-            lacks_node_id: false,
-            data_dir: PathBuf::new(),
-            more_data_dirs: Vec::new(),
-            offline_data_dirs: Vec::new(),
-            partitions_per_shard: 0,
-            shards: None,
-            io_backend: None,
-            acknowledge: Acknowledge::Durable,
-            validate_compressed_batches: true,
-            wal_flush: FlushMode::Probed,
-            wal_budget_bytes: 0,
-            staged_min_bytes: 0,
-            disk_reserve_bytes: 0,
-            cache_memory_bytes: 0,
-            request_memory_bytes: 0,
-            kept: shards::config::KeptLimits::NONE,
-            consumer_lag_series_max: 0,
-            partition_series_max: None,
-            log_filter: String::new(),
-            kafka_environment: false,
-            conversion_incomplete: false,
-            security: security::Security::default(),
-            object_store: object_store::ObjectStore::default(),
-            kafka: BTreeMap::new(),
         }
     }
 }

@@ -16,11 +16,11 @@ impl Config {
     /// Gives this node an id if it lacks one, and returns a sentence that says why it is this one. `stored` is the
     /// id in the data folder. May wait for DNS.
     pub(crate) fn choose_node_id(&mut self, stored: Option<i32>) -> Option<String> {
-        let name = self.advertised_addr.as_deref().filter(|_| self.lacks_node_id)?;
-        let port = self.advertised_port.unwrap_or(self.kafka_port);
+        let name = self.broker.advertised_addr.as_deref().filter(|_| self.lacks_node_id)?;
+        let port = self.broker.advertised_port.unwrap_or(self.broker.kafka_port);
         let (id, source) = match stored {
             Some(id) => (id, "its data directory".to_owned()),
-            None => derive(name, port, || address_of(name, self.bind_addr)),
+            None => derive(name, port, || address_of(name, self.broker.bind_addr)),
         };
         self.node_id = id;
         Some(format!("node_id is not set: this is node {id}, which follows from {source}"))

@@ -19,7 +19,7 @@ impl Config {
             it.has_sasl() && set.of(it).mechanisms().is_ok_and(|all| !all.is_empty())
         };
         let has_users = set.admin_truststore.is_some() || set.listeners.iter().any(signs_in);
-        let has_port = self.admin_port.or(self.metrics_port).is_some();
+        let has_port = self.broker.admin_port.or(self.broker.metrics_port).is_some();
         (has_port && !has_users && !set.listeners.is_empty()).then(|| Opening {
             found: "no user can sign in over HTTP, so the admin port shows no metrics".into(),
             change: "set admin_ssl_truststore_location, or offer SCRAM or OAuth on a listener",
@@ -61,14 +61,19 @@ impl Config {
             port.is_some() && !ip.is_loopback() && set.admin_keystore.is_none()
         };
         let tls = "set admin_ssl_keystore_location";
-        check(is_exposed(self.admin_port, self.admin_ip()), "the admin port has no TLS", tls);
+        check(
+            is_exposed(self.broker.admin_port, self.admin_ip()),
+            "the admin port has no TLS",
+            tls,
+        );
         check(
             is_exposed(self.schema_registry_port, self.schema_registry_ip()),
             "the schema registry has no TLS",
             tls,
         );
         check(
-            is_exposed(self.metrics_port, self.metrics_ip()) && set.metrics_keystore.is_none(),
+            is_exposed(self.broker.metrics_port, self.metrics_ip())
+                && set.metrics_keystore.is_none(),
             "the metrics port has no TLS",
             "set metrics_ssl_keystore_location",
         );
@@ -113,7 +118,7 @@ fn bypasses(config: &Config) -> Vec<String> {
         );
     }
     let ports = [
-        ("admin_port", config.admin_port, "admin_addr", config.admin_ip()),
+        ("admin_port", config.broker.admin_port, "admin_addr", config.admin_ip()),
         (
             "schema_registry_port",
             config.schema_registry_port,

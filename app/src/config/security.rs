@@ -171,7 +171,7 @@ pub(crate) fn resolve(
     is_set: impl Fn(&str) -> bool,
 ) -> Vec<String> {
     if config.security.listeners_text.is_empty() {
-        let bind = SocketAddr::new(config.bind_addr, config.kafka_port);
+        let bind = SocketAddr::new(config.broker.bind_addr, config.broker.kafka_port);
         config.security.listeners_text = listeners::implied(&config.security.advertised_text, bind);
     }
     match listeners::parse(&config.security) {
@@ -181,11 +181,11 @@ pub(crate) fn resolve(
     let own = |it: &Listener| (it.name.clone(), overrides::applied(config, it, overrides));
     config.security.by_listener = config.security.listeners.iter().map(own).collect();
     if let Some(first) = config.security.listeners.first() {
-        (config.bind_addr, config.kafka_port) = (first.bind.ip(), first.bind.port());
+        (config.broker.bind_addr, config.broker.kafka_port) = (first.bind.ip(), first.bind.port());
         let (host, port) = first.advertised.clone().unzip();
-        (config.advertised_addr, config.advertised_port) =
-            (host.or(config.advertised_addr.take()), port);
-        config.http_on_kafka_port &= first.protocol == "PLAINTEXT";
+        (config.broker.advertised_addr, config.broker.advertised_port) =
+            (host.or(config.broker.advertised_addr.take()), port);
+        config.broker.http_on_kafka_port &= first.protocol == "PLAINTEXT";
     }
     let (set, mut found) = (&config.security, Vec::new());
     for (short, long) in [
@@ -199,7 +199,7 @@ pub(crate) fn resolve(
             found.push(format!("{short} and {long} are both set; remove {short}"));
         }
     }
-    let taken = [config.admin_port, config.own_peer().map(|peer| peer.raft_port)];
+    let taken = [config.broker.admin_port, config.own_peer().map(|peer| peer.raft_port)];
     for Listener { name, bind, .. } in set.listeners.iter().skip(1) {
         if bind.port() != 0 && taken.contains(&Some(bind.port())) {
             found.push(format!("listeners: {name} has the Raft or admin port; choose another one"));
@@ -321,7 +321,7 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
              no new one: set raft.ssl_keystore_location, or raft.trusted_network if only nodes reach the port",
         ),
         (
-            config.http_on_kafka_port && (config.admin_addr.is_some() || set.admin_keystore.is_some()),
+            config.broker.http_on_kafka_port && (config.broker.admin_addr.is_some() || set.admin_keystore.is_some()),
             "the Kafka port serves all that the admin port does, without TLS: set http_on_kafka_port = false",
         ),
         (

@@ -130,7 +130,7 @@ fn shards(
     }
     // The free space must not count: the number would change, and the logs move, as the disk fills.
     let log_bytes = disk.map(|disk| {
-        (disk.total_bytes / LOG_DIVISOR).max(resolved.config.wal_budget_bytes).max(1 << 30)
+        (disk.total_bytes / LOG_DIVISOR).max(resolved.config.broker.wal_budget_bytes).max(1 << 30)
     });
     let limits = [
         quota.map(|quota| (quota.threads(), format!("from the CPU quota of {quota}"))),
@@ -158,7 +158,7 @@ fn log(resolved: &mut Resolved, shards: u64, disk: Option<Space>) {
     let max_gib =
         disk.map_or(0, |disk| (disk.total_bytes / LOG_DIVISOR).min(disk.available_bytes / 4) >> 30);
     grow(resolved, "wal_budget_bytes", (LOG_PER_SHARD_MIB, shards), least_mib.max(max_gib << 10));
-    let budget = resolved.config.wal_budget_bytes;
+    let budget = resolved.config.broker.wal_budget_bytes;
     if budget >> 20 < least_mib {
         resolved.warnings.push(format!(
             "wal_budget_bytes is {} MiB, but the write-ahead logs of {shards} shards take {least_mib} MiB: \
@@ -184,7 +184,7 @@ fn grow(resolved: &mut Resolved, name: &str, (each_mib, shards): (u64, u64), max
 
 /// Grouping partitions saves CPU time, but limits a small topic to few cores, and to the disks of their WALs.
 fn spread(resolved: &mut Resolved, shards: u64) {
-    let (most, reason) = match resolved.config.more_data_dirs.is_empty() {
+    let (most, reason) = match resolved.config.broker.more_data_dirs.is_empty() {
         false => (1, "for several data directories".to_owned()),
         true if shards > GROUPING_SHARDS_MAX => (1, format!("for {shards} shards")),
         true => ((PARTITIONS_FOR_ALL_SHARDS / shards) as i64, format!("for {shards} shards")),
@@ -288,7 +288,7 @@ mod tests {
             assert_eq!(resolved.config.cache_memory_bytes >> 20, (memory_gib << 10) / 3);
             (
                 resolved.sizing.cache_tail_bytes.unwrap() >> 20,
-                resolved.config.wal_budget_bytes >> 20,
+                resolved.config.broker.wal_budget_bytes >> 20,
             )
         };
         assert_eq!(grown(1, 128, (2000, 2000)), (128, 1024));
@@ -327,7 +327,7 @@ mod tests {
                     resolved.sizing.warnings().count() == 0,
                     "{cpus} CPUs, {mib} MiB"
                 );
-                let budget = resolved.config.wal_budget_bytes;
+                let budget = resolved.config.broker.wal_budget_bytes;
                 assert!(
                     wal::WalOptions::for_shards(budget, shards).budget_bytes * u64::from(shards)
                         <= budget
@@ -352,7 +352,8 @@ mod tests {
 
     #[test]
     fn partitions_are_grouped_less_on_more_shards_unless_that_is_set() {
-        let most = |flags: &[(&str, &str)]| fitted(flags, None, None).config.partitions_per_shard;
+        let most =
+            |flags: &[(&str, &str)]| fitted(flags, None, None).config.broker.partitions_per_shard;
         let by_shards = ["1", "2", "4", "8", "64"].map(|shards| most(&[("shards", shards)]));
         assert_eq!(by_shards, [8, 8, 4, 1, 1]);
         assert_eq!(most(&[("shards", "2"), ("more_data_dirs", "/disk2")]), 1);
@@ -364,7 +365,7 @@ mod tests {
         let cleaner = config.kafka.get("log.cleaner.dedupe.buffer.size");
         let cleaner = cleaner.map(|bytes| bytes.parse::<u64>().unwrap() >> 20);
         let cache = resolved.sizing.cache_tail_bytes.unwrap_or(config.cache_memory_bytes);
-        (config.request_memory_bytes >> 20, cache >> 20, cleaner)
+        (config.broker.request_memory_bytes >> 20, cache >> 20, cleaner)
     }
 
     #[test]
@@ -398,11 +399,11 @@ mod tests {
 
     #[test]
     fn what_clients_may_keep_shrinks_with_the_limit_unless_it_is_set() {
-        let kept = fitted(&[("producers_max", "999999")], None, Some(1024)).config.kept;
+        let kept = fitted(&[("producers_max", "999999")], None, Some(1024)).config.broker.kept;
         assert_eq!((kept.groups_bytes, kept.producers), (64 << 20, 999_999));
         assert_eq!(
-            fitted(&[], None, Some(65_536)).config.kept,
-            fitted(&[], None, None).config.kept
+            fitted(&[], None, Some(65_536)).config.broker.kept,
+            fitted(&[], None, None).config.broker.kept
         );
     }
 

@@ -20,6 +20,11 @@ fn with_file(text: &str, mut sources: Sources) -> (tempfile::TempDir, Sources) {
     (folder, sources)
 }
 
+/// Every field, for comparisons. The broker's options hold TLS acceptors and clients, so they lack `==`.
+fn fields(value: &impl fmt::Debug) -> String {
+    format!("{value:?}")
+}
+
 fn mistakes(sources: &Sources) -> Vec<String> {
     resolve(sources).unwrap_err().iter().map(ToString::to_string).collect()
 }
@@ -31,7 +36,7 @@ fn a_flag_beats_the_environment_and_the_environment_beats_the_file() {
     let (_folder, sources) = with_file(file, sources(&[("kafka_port", "3")], &environment));
     let resolved = resolve(&sources).unwrap();
     let config = resolved.config;
-    assert_eq!((config.kafka_port, config.node_id), (3, 7));
+    assert_eq!((config.broker.kafka_port, config.node_id), (3, 7));
     assert_eq!(config.kafka.get("num.partitions").map(String::as_str), Some("2"));
     let origin = |name| resolved.values.iter().find(|(n, ..)| *n == name).unwrap().2.to_string();
     assert_eq!(origin("kafka_port"), "flag --kafka-port");
@@ -80,7 +85,7 @@ fn strangers_in_the_environment_are_warned_about_and_service_links_ignored() {
     assert_eq!(resolved.warnings.len(), 1);
     assert!(resolved.warnings[0].contains("did you mean CHRONIK_NODE_ID?"));
     let linked = sources(&[], &[("CHRONIK_KAFKA_PORT", "tcp://10.0.0.1:9092")]);
-    assert_eq!(resolve(&linked).unwrap().config.kafka_port, 9092);
+    assert_eq!(resolve(&linked).unwrap().config.broker.kafka_port, 9092);
 }
 
 #[test]
@@ -141,7 +146,7 @@ fn replication_is_tuned_in_tables_of_its_own() {
                 snapshot_threshold = 10000\n[cluster.isr]\nmax_lag_ms = 5000\n";
     let environment = [("CHRONIK_ISR_MAX_LAG_ENTRIES", "7")];
     let (_folder, sources) = with_file(file, sources(&[], &environment));
-    let replication = resolve(&sources).unwrap().config.replication;
+    let replication = resolve(&sources).unwrap().config.broker.replication;
     let ms = Duration::from_millis;
     assert_eq!((replication.election_timeout, replication.heartbeat_interval), (ms(300), ms(30)));
     assert_eq!((replication.lag_max, replication.lag_max_entries), (ms(5000), 7));
@@ -225,7 +230,8 @@ fn the_log_filter_is_read_from_rust_log_and_its_own_variable_is_stronger() {
 #[test]
 fn every_option_of_our_own_changes_exactly_its_own_field() {
     let defaults = resolve(&Sources::default()).unwrap().config;
-    let mut seen = vec![defaults.clone()];
+    let unchanged = fields(&defaults);
+    let mut seen = Vec::new();
     for key in KEYS {
         let Target::Field(set) = key.target else { continue };
         let texts: Vec<String> = match key.kind {
@@ -249,15 +255,30 @@ fn every_option_of_our_own_changes_exactly_its_own_field() {
         for text in texts {
             let mut config = defaults.clone();
             set(&mut config, &key.kind.parse(&text).unwrap());
-            changed += usize::from(config != defaults);
+            let config = fields(&config);
+            changed += usize::from(config != unchanged);
             // The passwords of keys and stores share two lists, since each is tried on every file.
             let shared = key.name.starts_with("ssl_") && key.name.contains("_password");
-            let own = config == defaults || !seen.contains(&config);
+            let own = config == unchanged || !seen.contains(&config);
             assert!(own || shared, "{} = {text}", key.name);
             seen.push(config);
         }
         assert!(changed > 0, "{} changes nothing", key.name);
     }
+}
+
+/// The simulator and the tests of the broker must run with the defaults that users get.
+#[test]
+fn the_defaults_of_tests_are_the_declared_ones_with_few_exceptions() {
+    let declared = resolve(&sources(&[("bind_addr", "0.0.0.0")], &[])).unwrap().config.broker;
+    let of_tests = Options {
+        data_dir: declared.data_dir.clone(),
+        partitions_per_shard: declared.partitions_per_shard,
+        console: declared.console,
+        kept: declared.kept,
+        ..Options::default()
+    };
+    assert_eq!(fields(&of_tests), fields(&declared));
 }
 
 /// `UPDATE_GOLDEN=1 cargo test` rewrites the file; review the difference as you would code.
@@ -281,7 +302,7 @@ fn the_reference_writes_rack_repair_so_that_it_can_stand_beside_rack() {
 fn the_reference_changes_nothing_and_uncommented_sets_every_default() {
     let (_folder, as_is) = with_file(&reference(), Sources::default());
     let expected = resolve(&Sources::default()).unwrap().config;
-    assert_eq!(resolve(&as_is).unwrap().config, expected);
+    assert_eq!(fields(&resolve(&as_is).unwrap().config), fields(&expected));
     let set: String = reference()
         .lines()
         .filter_map(|line| line.strip_prefix("# "))
@@ -298,7 +319,7 @@ fn the_reference_changes_nothing_and_uncommented_sets_every_default() {
     let with_default = KEYS.iter().filter(of_kafka).filter(|key| key.default_value().is_some());
     assert_eq!(kafka.len(), with_default.count());
     assert_eq!(resolved.config.object_store.history.take().map(|it| it.as_secs()), Some(86_400));
-    assert_eq!(resolved.config, expected);
+    assert_eq!(fields(&resolved.config), fields(&expected));
     let unset = |values: &[(_, Option<Value>, Origin)]| {
         values
             .iter()

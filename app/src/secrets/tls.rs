@@ -82,7 +82,7 @@ pub(super) fn listener_tls(
     let trusted = set.truststore.clone().filter(|_| set.client_auth != "none");
     let stores =
         Stores::of(set, (&set.keystore, &set.key), trusted).filter(|_| listener.has_tls())?;
-    let host = listener.advertised.clone().map(|it| it.0).or(config.advertised_addr.clone());
+    let host = listener.advertised.clone().map(|it| it.0).or(config.broker.advertised_addr.clone());
     let mode = match set.client_auth.as_str() {
         "required" => ClientAuth::Required,
         _ => ClientAuth::Requested,

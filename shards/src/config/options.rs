@@ -1,5 +1,5 @@
-//! The settings with which a broker starts. The server builds them from its command line and
-//! configuration file; tests create them directly.
+//! The settings with which a broker starts. The server's table of settings (`app/src/config/keys.rs`)
+//! writes into these fields; tests set them directly.
 //!
 //! Units come last in the names.
 
@@ -306,6 +306,12 @@ pub struct SchemaRegistryOptions {
     pub max_bytes: u64,
 }
 
+impl Default for Options {
+    fn default() -> Self {
+        Options::new(NodeId(1), PathBuf::new())
+    }
+}
+
 impl Options {
     pub(crate) fn has_one_data_dir(&self) -> bool {
         self.more_data_dirs.is_empty() && self.offline_data_dirs.is_empty()
@@ -336,7 +342,7 @@ impl Options {
         raft::payload_max_bytes(self.wal_options(shards, Flush::Fdatasync).body_max_bytes())
     }
 
-    /// The defaults for a node with this data folder.
+    /// The defaults for a node in a test. The server replaces them with those that its settings declare.
     pub fn new(node: NodeId, data_dir: PathBuf) -> Options {
         Options {
             cluster: None,

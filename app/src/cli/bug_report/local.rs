@@ -39,7 +39,7 @@ pub(super) fn collect(matches: &ArgMatches) -> Report {
             node_id = (!resolved.config.lacks_node_id).then_some(resolved.config.node_id);
             let directories = Vec::from_iter(resolved.config.data_dirs().map(Path::to_owned));
             let files = in_time(TIMEOUT, move || files(directories));
-            let saved = resolved.config.data_dir.join(last_run::FILE);
+            let saved = resolved.config.broker.data_dir.join(last_run::FILE);
             let saved = in_time(TIMEOUT, move || last_run::read(&saved).unwrap_or_default().into());
             if let Some(lines) = saved.filter(|lines| *lines != json!([])) {
                 node["last_run"] = json!({ "log": lines });
@@ -100,7 +100,7 @@ fn last_lines(path: &Path) -> std::io::Result<Value> {
         file.seek(SeekFrom::Start(skipped + 4))?;
     }
     file.take(size_max).read_to_end(&mut bytes)?;
-    let text = text::decode(&bytes, |_| char::REPLACEMENT_CHARACTER);
+    let text = text::decode(&bytes).replace(text::FOREIGN, "\u{fffd}");
     if bytes.starts_with(b"\x1f\x8b") || text.matches('\0').count() > text.len() / 4 {
         return Err(std::io::Error::other("it is no text; decompress it, or save it as UTF-8"));
     }

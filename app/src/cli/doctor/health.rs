@@ -35,7 +35,7 @@ pub(crate) fn partitions(config: &Config, folder: &Path) -> Check {
         return Check::ok(WHAT, "none yet");
     }
     progress::waiting("checking the partitions");
-    let more = config.more_data_dirs.clone();
+    let more = config.broker.more_data_dirs.clone();
     let claim = match DataFolder::claim_all(folder, &more) {
         Ok(claim) => claim,
         Err(in_use) => return ask_broker(config, &in_use.message),

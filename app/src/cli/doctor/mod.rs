@@ -92,7 +92,7 @@ fn checks(Resolved { config, sizing, .. }: &Resolved, measures_disks: bool) -> V
         fit("memory", sizing.memory.clone()),
     ]);
     checks.extend(machine::checks());
-    checks.extend(sockets::checks(&config.replication.timings));
+    checks.extend(sockets::checks(&config.broker.replication.timings));
     let longest = net::registry::FRAME_MAX_BYTES;
     checks.push(Check::ok("batches", format!("up to {longest} bytes, as far as topics allow it")));
     let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
@@ -160,7 +160,8 @@ fn fit(what: &'static str, Fit { text, warning }: Fit) -> Check {
 /// The checks of the data folder: whether it can be written, how fast, how much fits, and whether its
 /// partitions are served. `backend` is `None` if the broker cannot start.
 fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
-    let data = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
+    let data = std::path::absolute(&config.broker.data_dir)
+        .unwrap_or_else(|_| config.broker.data_dir.clone());
     let place = existing(&data);
     let at = match place == data {
         true => format!("{}", data.display()),
@@ -173,14 +174,16 @@ fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
     match measure(backend, place.clone()) {
         Ok((probe, space)) => {
             let is_new = place != data;
-            let needed = if is_new { config.wal_budget_bytes } else { 0 };
+            let needed = if is_new { config.broker.wal_budget_bytes } else { 0 };
             let mut checks = vec![
                 Check::ok("data directory", at),
                 machine::file_system(&place),
                 disk(&probe),
-                free_space(space.available_bytes, config.disk_reserve_bytes, needed),
+                free_space(space.available_bytes, config.broker.disk_reserve_bytes, needed),
             ];
-            if crate::offline_dirs::is_degraded(config) || !config.offline_data_dirs.is_empty() {
+            if crate::offline_dirs::is_degraded(config)
+                || !config.broker.offline_data_dirs.is_empty()
+            {
                 let detail = "a data directory is offline, so the further ones and the partitions are not checked";
                 let hint = "the broker starts without it; bring its disk back, or replace it";
                 checks.push(Check::bad("more directories", Verdict::Warn, detail, hint));
@@ -188,7 +191,7 @@ fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
             }
             checks.extend(further_folders(config, backend));
             let has_all =
-                crate::further_folders::check_places(&data, &config.more_data_dirs).is_ok();
+                crate::further_folders::check_places(&data, &config.broker.more_data_dirs).is_ok();
             checks.extend((!is_new && has_all).then(|| health::partitions(config, &data)));
             checks
         }
@@ -212,13 +215,13 @@ fn further_folders(config: &Config, backend: IoBackend) -> Vec<Check> {
         }
         Err(failure) => return vec![failed(failure)],
     };
-    for path in &config.more_data_dirs {
+    for path in &config.broker.more_data_dirs {
         match measure(backend, path.clone()) {
             Ok((probe, space)) => checks.extend([
                 Check::ok(WHAT, path.display().to_string()),
                 machine::file_system(path),
                 disk(&probe),
-                free_space(space.available_bytes, config.disk_reserve_bytes, 0),
+                free_space(space.available_bytes, config.broker.disk_reserve_bytes, 0),
             ]),
             Err(failure) => checks.push(failed(failure)),
         }

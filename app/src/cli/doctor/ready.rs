@@ -67,7 +67,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (address, answer) = match http_address(&config) {
         Some(address) => (address, ready(&config, address)),
         None => {
-            let address = local(config.bind_addr, config.kafka_port);
+            let address = local(config.broker.bind_addr, config.broker.kafka_port);
             (address, connect(address))
         }
     };
@@ -102,10 +102,13 @@ pub(crate) fn problems(body: &str) -> impl Iterator<Item = &str> {
 
 /// Where the broker with this configuration answers HTTP, if it does so on a known port. With TLS, only the metrics port counts.
 pub(crate) fn http_address(config: &Config) -> Option<SocketAddr> {
-    let admin = config.admin_port.filter(|_| config.security.admin_keystore.is_none());
+    let admin = config.broker.admin_port.filter(|_| config.security.admin_keystore.is_none());
     let admin = admin.map(|port| local(config.admin_ip(), port));
-    let kafka = config.http_on_kafka_port.then(|| local(config.bind_addr, config.kafka_port));
-    let metrics = config.metrics_port.map(|port| local(config.metrics_ip(), port));
+    let kafka = config
+        .broker
+        .http_on_kafka_port
+        .then(|| local(config.broker.bind_addr, config.broker.kafka_port));
+    let metrics = config.broker.metrics_port.map(|port| local(config.metrics_ip(), port));
     metrics.into_iter().chain(admin).chain(kafka).find(|address| address.port() > 0)
 }
 
@@ -125,7 +128,7 @@ fn get(
     path: &'static str,
     limit: Duration,
 ) -> Result<Answer, Failure> {
-    let (set, is_metrics) = (&config.security, config.metrics_port == Some(address.port()));
+    let (set, is_metrics) = (&config.security, config.broker.metrics_port == Some(address.port()));
     // The broker may not have loaded a renewed certificate yet, so its files cannot vouch for it.
     let trust = (is_metrics && set.metrics_stores().0.is_some()).then(Trust::unverified);
     let trust = trust.transpose().map_err(|why| Failure::new(Exit::Failed, why.to_string()))?;

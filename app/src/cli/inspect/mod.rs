@@ -72,7 +72,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let job = Job::read(matches);
     let config = options::of_folder(matches)?;
-    let (folder, more) = (config.data_dir, config.more_data_dirs);
+    let (folder, more) = (config.broker.data_dir, config.broker.more_data_dirs);
     let _claim = match matches.get_flag("force-read") {
         true => None,
         false => Some(DataFolder::claim_all(&folder, &more).map_err(|failure| {

@@ -54,12 +54,12 @@ pub(crate) fn command() -> Command {
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let config = options::of_folder(matches)?;
-    let (folder, more) = (config.data_dir, config.more_data_dirs);
+    let (folder, more) = (config.broker.data_dir, config.broker.more_data_dirs);
     let _claims = DataFolder::claim_all(&folder, &more)?;
     let job = Job {
         folder,
         more,
-        budget_bytes: config.wal_budget_bytes,
+        budget_bytes: config.broker.wal_budget_bytes,
         yes: confirm::is_given(matches),
         format: Format::of(matches),
     };

@@ -85,7 +85,7 @@ impl Attempt {
 
     /// Takes the number of shards from the data folder.
     fn keep_shards(&mut self, failure: Failure) -> Result<(), Failure> {
-        let folder = self.config.data_dir.clone();
+        let folder = self.config.broker.data_dir.clone();
         let stored = on_shard(move |shard| async move {
             let Ok(data) = shard.open_dir(&folder).await else { return Ok(None) };
             Ok(Layout::load(&data).await.ok().flatten().map(|layout| layout.shards))

@@ -28,8 +28,8 @@ pub(crate) fn run(config: &Config) -> Result<(), Failure> {
     let own = own_peer(config)?;
     let listed = config.peers.iter().filter(|peer| peer.node != own.node);
     let listed = listed.map(|peer| (peer.node.0, raft_address(peer))).collect();
-    let (folder, budget_bytes) = (config.data_dir.clone(), config.wal_budget_bytes);
-    let (more, has_bucket) = (config.more_data_dirs.clone(), config.object_store.is_set());
+    let (folder, budget_bytes) = (config.broker.data_dir.clone(), config.broker.wal_budget_bytes);
+    let (more, has_bucket) = (config.broker.more_data_dirs.clone(), config.object_store.is_set());
     on_shard(move |shard| async move {
         let failed =
             |error: &dyn std::fmt::Display| Failure::new(Exit::DataFolder, error.to_string());

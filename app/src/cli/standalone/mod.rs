@@ -44,7 +44,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         // Which settings it refuses depends on what the data directory contains.
         resolved = options::resolve(&sources)?;
     }
-    if !holds_data(&resolved.config.data_dir).unwrap_or(true) {
+    if !holds_data(&resolved.config.broker.data_dir).unwrap_or(true) {
         options::refuse_doubts(&resolved)?;
     }
     crate::config::check_confirmed(&resolved)?;

@@ -59,7 +59,9 @@ impl PortClaim {
         purpose: Use,
     ) -> Result<PortClaim, Failure> {
         let mut claim = PortClaim::new(address.ip(), address.port(), purpose)?;
-        for &ip in config.more_bind_addrs.iter().filter(|_| address.ip() == config.bind_addr) {
+        for &ip in
+            config.broker.more_bind_addrs.iter().filter(|_| address.ip() == config.broker.bind_addr)
+        {
             claim.sockets.extend(PortClaim::new(ip, claim.address.port(), purpose)?.sockets);
         }
         Ok(claim)
@@ -107,7 +109,8 @@ pub(super) fn check_distinct(config: &Config) -> Result<(), Failure> {
 }
 
 fn tcp_addresses(config: &Config) -> Vec<(SocketAddr, Use)> {
-    let mut all = vec![(SocketAddr::new(config.bind_addr, config.kafka_port), Use::Kafka)];
+    let mut all =
+        vec![(SocketAddr::new(config.broker.bind_addr, config.broker.kafka_port), Use::Kafka)];
     all.extend(config.security.listeners.iter().skip(1).map(|it| (it.bind, Use::Kafka)));
     all.extend(config.own_peer().map(|it| ((config.raft_ip(), it.raft_port).into(), Use::Raft)));
     all.extend(http_ports(config));
@@ -134,8 +137,8 @@ pub(super) fn check_addresses(config: &Config) -> Result<(), Failure> {
 /// The configured ports that serve only HTTP.
 pub(super) fn http_ports(config: &Config) -> impl Iterator<Item = (SocketAddr, Use)> + use<> {
     let all = [
-        (config.admin_ip(), config.admin_port, Use::Admin),
-        (config.metrics_ip(), config.metrics_port, Use::Metrics),
+        (config.admin_ip(), config.broker.admin_port, Use::Admin),
+        (config.metrics_ip(), config.broker.metrics_port, Use::Metrics),
         (config.schema_registry_ip(), config.schema_registry_port, Use::SchemaRegistry),
     ];
     all.into_iter().filter_map(|(ip, port, purpose)| Some((SocketAddr::new(ip, port?), purpose)))

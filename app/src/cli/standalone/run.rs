@@ -85,18 +85,16 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     let _folders = prepare_data_dirs(&mut config, has_kafka_settings)?;
     let audit = audit_log(&config, &mut reloader)?;
     force_bootstrap(&config, &security, audit.as_ref())?;
-    let port = PortClaim::of(&config, (config.bind_addr, config.kafka_port).into(), Use::Kafka)?;
+    let kafka_address = SocketAddr::new(config.broker.bind_addr, config.broker.kafka_port);
+    let port = PortClaim::of(&config, kafka_address, Use::Kafka)?;
     let others = claim_listeners(&config, &mut security.listeners, &port)?;
-    let raft_port = config.own_peer().map(|peer| peer.raft_port);
-    let claim = |port| PortClaim::of(&config, (config.raft_ip(), port).into(), Use::Raft);
-    let raft_claim = raft_port.map(claim).transpose()?;
-    config.raft_addr = config.raft_addr.and(raft_claim.as_ref()).map(|it| it.address().ip());
+    let raft_claim = claim_raft_port(&mut config)?;
     // Only one shard listens there. A start that would fail must not migrate the folder first.
     for (address, purpose) in http_ports(&config) {
         PortClaim::of(&config, address, purpose)?;
     }
     let bound = port.address();
-    warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
+    warn_of_unknown_name(config.broker.advertised_addr.clone(), bound.port());
 
     let cache = elastic_cache(&config, sizing.cache_tail_bytes, &sources)?;
     let stop = StopSwitch::default();
@@ -104,7 +102,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     let switch = stop.clone();
     offline_dirs::prepare_restart(&config, move || switch.is_thrown())
         .map_err(|error| machine("the thread for restarts cannot be started", &error))?;
-    last_run::begin(&config.data_dir);
+    last_run::begin(&config.broker.data_dir);
     let ports = [Some(port), raft_claim].into_iter().flatten().chain(others).collect();
     let ports = Arc::new(Mutex::new(ports));
     let mut attempt = Attempt { config, sizing, backend };
@@ -153,7 +151,7 @@ fn force_bootstrap(
 }
 
 fn warn_of_relaxed_flush(config: &Config) {
-    if config.acknowledge == Acknowledge::Relaxed {
+    if config.broker.acknowledge == Acknowledge::Relaxed {
         tracing::warn!(
             "flush = relaxed: a crash can lose acknowledged records; `flush = always` acknowledges \
              them when they are on disk"
@@ -193,9 +191,9 @@ fn prepare_data_dirs(
     config: &mut Config,
     has_kafka_settings: bool,
 ) -> Result<Vec<DataFolder>, Failure> {
-    let folders = DataFolder::claim_all(&config.data_dir, &config.more_data_dirs)?;
+    let folders = DataFolder::claim_all(&config.broker.data_dir, &config.broker.more_data_dirs)?;
     if has_kafka_settings {
-        crate::config::mark(&config.data_dir)
+        crate::config::mark(&config.broker.data_dir)
             .map_err(|error| machine("the data directory cannot be written", &error))?;
     }
     if let Some(text) = choose_node_id(config) {
@@ -221,8 +219,8 @@ fn screen(
         sizing: attempt.sizing.clone(),
         backend: attempt.backend.clone(),
         data_dir: data_dirs(config).into(),
-        bind: SocketAddr::new(config.bind_addr, bound.port()),
-        dual_stack: config.bind_addr.is_unspecified() && bound.is_ipv6(),
+        bind: SocketAddr::new(config.broker.bind_addr, bound.port()),
+        dual_stack: config.broker.bind_addr.is_unspecified() && bound.is_ipv6(),
         advertised: advertised(options, bound.port()),
         connections_max: options.connections_ceiling,
         admin_connections_max: options.admin_connections_max,
@@ -241,7 +239,8 @@ fn screen(
 
 /// The configuration with the Kafka ports that were bound in place of 0.
 fn with_bound_ports(config: &Config, listeners: &[ListenerOptions], first: SocketAddr) -> Config {
-    let mut config = Config { kafka_port: first.port(), ..config.clone() };
+    let mut config = config.clone();
+    config.broker.kafka_port = first.port();
     for (set, bound) in config.security.listeners.iter_mut().zip(listeners) {
         set.bind.set_port(bound.bind.port());
     }
@@ -263,6 +262,15 @@ fn claim_listeners(
         }
     }
     Ok(others)
+}
+
+/// Reserves the Raft port of a member. If its address is set, it becomes the one that was bound.
+fn claim_raft_port(config: &mut Config) -> Result<Option<PortClaim>, Failure> {
+    let address = config.own_peer().map(|peer| SocketAddr::new(config.raft_ip(), peer.raft_port));
+    let claim = address.map(|it| PortClaim::of(config, it, Use::Raft)).transpose()?;
+    let bound = claim.as_ref().map(|it| it.address().ip());
+    config.broker.raft_addr = config.broker.raft_addr.and(bound);
+    Ok(claim)
 }
 
 /// The option `listeners`, with the ports that were bound.
@@ -417,10 +425,10 @@ impl Descriptors {
 
     /// Sets aside the connections of the HTTP ports. The admin port and the schema registry each get up to a quarter.
     fn with_http_ports(mut self, config: &Config) -> Descriptors {
-        if config.metrics_port.is_some() {
+        if config.broker.metrics_port.is_some() {
             self.connections -= FILES_OF_METRICS_PORT.min(self.connections / 2);
         }
-        if config.admin_port.is_some() {
+        if config.broker.admin_port.is_some() {
             self.admin_connections = (self.connections / 4).min(ADMIN_CONNECTIONS_MAX);
             self.connections -= self.admin_connections;
         }
@@ -457,11 +465,11 @@ pub(super) fn settings(
     bound: SocketAddr,
 ) -> Result<Settings, Failure> {
     let mut settings = Settings::new(NodeId(config.node_id));
-    let advertised = config.advertised_addr.as_ref().map(|host| {
-        let port = config.advertised_port.unwrap_or(bound.port());
+    let advertised = config.broker.advertised_addr.as_ref().map(|host| {
+        let port = config.broker.advertised_port.unwrap_or(bound.port());
         format!("PLAINTEXT://{}", host_and_port(host, port))
     });
-    let listener = SocketAddr::new(config.bind_addr, bound.port());
+    let listener = SocketAddr::new(config.broker.bind_addr, bound.port());
     let mut facts =
         vec![("listeners", format!("PLAINTEXT://{listener}")), ("log.dirs", data_dirs(config))];
     facts.extend(advertised.map(|listener| ("advertised.listeners", listener)));
@@ -475,8 +483,8 @@ pub(super) fn settings(
     Ok(settings)
 }
 
-/// Converts the configuration to the broker's options. `bound` is the address on which the shards
-/// listen.
+/// Completes `config.broker` with what follows from other settings and from the host. `bound` is the
+/// address on which the shards listen.
 fn broker_options(
     attempt: &Attempt,
     security: SecurityOptions,
@@ -484,52 +492,31 @@ fn broker_options(
     descriptors: Descriptors,
 ) -> Result<Options, Failure> {
     let config = &attempt.config;
-    let settings = settings(config, &security, bound)?;
+    let configured = identity_options(config);
     Ok(Options {
-        replication: config.replication,
         healing: HealingOptions {
             rejoins: config.is_pod,
             may_change_id: config.lacks_node_id,
-            ..config.healing
+            ..configured.healing
         },
         bind_addr: bound.ip(),
-        more_bind_addrs: config.more_bind_addrs.clone(),
         kafka_port: bound.port(),
-        admin_port: config.admin_port,
-        admin_addr: config.admin_addr.map(dual_stack),
-        raft_addr: config.raft_addr,
-        admin_connections_max: descriptors.admin_connections as usize,
-        metrics_port: config.metrics_port,
-        metrics_addr: config.metrics_addr.map(dual_stack),
-        http_on_kafka_port: config.http_on_kafka_port,
-        console: config.console,
-        console_read_only: config.console_read_only,
+        admin_addr: configured.admin_addr.map(dual_stack),
+        metrics_addr: configured.metrics_addr.map(dual_stack),
         console_url: config.console_url(),
         http_hosts: http_hosts(config),
         http_hosts_apply_to_all: !config.http_hosts.is_empty(),
-        advertised_addr: config.advertised_addr.clone(),
-        advertised_port: config.advertised_port,
-        settings,
+        settings: settings(config, &security, bound)?,
         security,
-        partitions_per_shard: config.partitions_per_shard,
-        wal_flush: config.wal_flush,
-        acknowledge: config.acknowledge,
-        validate_compressed_batches: config.validate_compressed_batches,
-        wal_budget_bytes: config.wal_budget_bytes,
-        staged_min_bytes: config.staged_min_bytes,
         cache_bytes: attempt.sizing.cache_tail_bytes.unwrap_or(config.cache_memory_bytes),
-        request_memory_bytes: config.request_memory_bytes,
         memory_bytes: attempt.sizing.memory_bytes,
-        kept: config.kept,
+        admin_connections_max: descriptors.admin_connections as usize,
         connections_ceiling: descriptors.connections,
         open_segments_max: descriptors.segments as usize,
-        disk_reserve_bytes: config.disk_reserve_bytes,
-        consumer_lag_series_max: config.consumer_lag_series_max,
-        partition_series_max: config.partition_series_max,
         io_backend_reason: attempt.backend.reason(),
         aws_signer: aws_signer(config)?,
         link_sources: config.link_sources_dir.clone().map(|it| Arc::new(SourceFiles(it)) as _),
-        ..identity_options(config)
+        ..configured
     })
 }
 

@@ -104,13 +104,10 @@ impl Screen {
         }
         let told = self.advertised.clone();
         line("advertised", told.unwrap_or("the address to which each client connected".into()));
-        let (admin_port, metrics_port) = (ready.admin_port, ready.metrics_port);
-        let config = Config {
-            admin_port,
-            metrics_port,
-            schema_registry_port: ready.schema_registry_port,
-            ..self.config.clone()
-        };
+        let mut config = self.config.clone();
+        config.broker.admin_port = ready.admin_port;
+        config.broker.metrics_port = ready.metrics_port;
+        config.schema_registry_port = ready.schema_registry_port;
         line("access", config.access());
         for (port, access) in config.access_by_port() {
             line(&format!("port {port}"), access);
@@ -118,9 +115,9 @@ impl Screen {
         line("connections", self.connection_limits(ready));
         let open = " (anybody may read it, and it names topics and groups)";
         let is_closed = config.security.profile.http_needs_user
-            || config.security.http_needs_user() && !config.http_on_kafka_port;
+            || config.security.http_needs_user() && !config.broker.http_on_kafka_port;
         let open = if self.is_restricted && !is_closed { open } else { "" };
-        let metrics = metrics_port.map(|port| self.local(config.metrics_ip(), port));
+        let metrics = ready.metrics_port.map(|port| self.local(config.metrics_ip(), port));
         let scheme = if config.security.metrics_stores().0.is_some() { "https" } else { "http" };
         let metrics = metrics.map(|address| format!("{scheme}://{address}/metrics"));
         line("metrics", metrics.unwrap_or(self.address(ready, &format!("/metrics{open}"))));
@@ -136,7 +133,8 @@ impl Screen {
     }
 
     fn kafka_addresses(&self) -> String {
-        let more = self.config.more_bind_addrs.iter().map(|ip| (*ip, self.bind.port()).into());
+        let more =
+            self.config.broker.more_bind_addrs.iter().map(|ip| (*ip, self.bind.port()).into());
         let all = Vec::from_iter([self.bind].into_iter().chain(more).map(|it| it.to_string()));
         all.join(", ") + if self.dual_stack { " (IPv4 and IPv6)" } else { "" }
     }
@@ -150,12 +148,12 @@ impl Screen {
     }
 
     fn console(&self, ready: &Ready) -> String {
-        if !self.config.console {
+        if !self.config.broker.console {
             return "off".into();
         }
         let proxy = self.config.console_url();
         let proxy = proxy.map(|url| format!(", and {}{}/ through a proxy", url.origin, url.path));
-        let mode = if self.config.console_read_only { " (read-only)" } else { "" };
+        let mode = if self.config.broker.console_read_only { " (read-only)" } else { "" };
         self.address(ready, &format!("/{}{mode}", proxy.unwrap_or_default()))
     }
 
@@ -185,7 +183,7 @@ impl Screen {
 
     /// Where a path is served, or why there is no HTTP.
     fn address(&self, ready: &Ready, path: &str) -> String {
-        let kafka = self.config.http_on_kafka_port.then_some(self.bind.port());
+        let kafka = self.config.broker.http_on_kafka_port.then_some(self.bind.port());
         let has_admin_tls = self.config.security.admin_keystore.is_some();
         let admin = ready.admin_port.map(|port| (self.config.admin_ip(), port, has_admin_tls));
         match admin.or(kafka.map(|port| (self.bind.ip(), port, false))) {

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use rt::preflight::Severity;
-use shards::config::{BucketOptions, Options, SecurityOptions};
+use shards::config::{BucketOptions, Options, SecurityOptions, Settings};
 use shards::metadata::NodeId;
 
 use super::{force, port, run};
@@ -36,7 +36,7 @@ pub(super) struct Validated {
 /// such a machine is only a warning, unless the caller says that the node runs on it.
 pub(crate) fn dry_run(mut config: Config, is_own_host: bool) -> Result<Vec<String>, Failure> {
     let Validated { mut warnings, security, .. } = validate(&mut config)?;
-    let offline = config.offline_data_dirs.iter().map(|path| path.as_path());
+    let offline = config.broker.offline_data_dirs.iter().map(|path| path.as_path());
     let is_elsewhere = !is_own_host && config.data_dirs().chain(offline).all(is_absent);
     match dry_run_on_host(config, security, is_own_host) {
         Ok(more) => warnings.extend(more),
@@ -63,7 +63,7 @@ fn dry_run_on_host(
     // A start does this too, and warns if it fails.
     let _ = rt::raise_open_files();
     let (_, mut warnings) = validate_host(&mut config, Probe::Read)?;
-    let offline = config.offline_data_dirs.iter();
+    let offline = config.broker.offline_data_dirs.iter();
     warnings.extend(offline.map(|it| format!("the data directory {} is offline", it.display())));
     // A start applies the remaining rules while it locks and opens the directories.
     for path in config.data_dirs() {
@@ -92,7 +92,7 @@ pub(super) fn compare_with_last_start(
     config: &Config,
     security: SecurityOptions,
 ) -> Result<Vec<String>, Failure> {
-    let options = Options { security, kafka_port: config.kafka_port, ..identity_options(config) };
+    let options = Options { security, ..identity_options(config) };
     let profile = config.security.profile;
     on_shard(async move |shard| {
         let changes = bootstrap::compare_with_last_start(&shard, &options, profile).await;
@@ -114,7 +114,7 @@ pub(super) fn validate(config: &mut Config) -> Result<Validated, Failure> {
     }
     let lack = config.lack_of_http_users().filter(|_| security.profile.http_needs_user);
     warnings.extend(lack.map(|it| format!("{}: {}", it.found, it.change)));
-    let has_port = config.admin_port.or(config.schema_registry_port).is_some();
+    let has_port = config.broker.admin_port.or(config.schema_registry_port).is_some();
     if has_port && security.http_needs_certificate() && config.security.admin_truststore.is_none() {
         warnings.push(
             "the listeners require a client certificate, so no user can sign in over HTTP without one: \
@@ -134,7 +134,7 @@ pub(super) fn validate_host(
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
     // IPv6 may be disabled.
-    config.more_bind_addrs.retain(|ip| port::is_own(*ip));
+    config.broker.more_bind_addrs.retain(|ip| port::is_own(*ip));
     port::check_addresses(config)?;
     offline_dirs::leave_out_unusable(config, probe);
     Ok((backend, further_folders::check(config)?))
@@ -143,8 +143,8 @@ pub(super) fn validate_host(
 fn check_settings(config: &Config, security: &SecurityOptions) -> Result<(), Failure> {
     // A cordoned directory may be offline: a failing disk is the usual reason for both.
     let mut config = config.clone();
-    config.more_data_dirs.append(&mut config.offline_data_dirs);
-    let address = SocketAddr::new(config.bind_addr, config.kafka_port);
+    config.broker.more_data_dirs.append(&mut config.broker.offline_data_dirs);
+    let address = SocketAddr::new(config.broker.bind_addr, config.broker.kafka_port);
     let settings = run::settings(&config, security, address)?;
     settings.check_cordoned().map_err(|error| Failure::new(Exit::Usage, error.to_string()))
 }
@@ -170,19 +170,18 @@ fn preflight() -> Result<(), Failure> {
 pub(super) fn choose_node_id(config: &mut Config) -> Option<String> {
     // If the file is missing the directory is new, and `bootstrap` reports a corrupt one.
     let identity =
-        std::fs::read(config.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
+        std::fs::read(config.broker.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
     config.choose_node_id(bootstrap::Identity::node_id_in(&identity))
 }
 
-/// The options with which the contents of the data directories must agree.
+/// `config.broker` with the node and the cluster with which the data directories must agree.
 pub(super) fn identity_options(config: &Config) -> Options {
     // A forced bootstrap creates a cluster with a new id.
     let cluster_id = config.cluster_id.as_deref().filter(|_| !config.force_bootstrap);
     Options {
         cluster: config.cluster(),
         cluster_id: cluster_id.and_then(shards::nodes::ClusterId::parse),
-        more_data_dirs: config.more_data_dirs.clone(),
-        offline_data_dirs: config.offline_data_dirs.clone(),
-        ..Options::new(NodeId(config.node_id), config.data_dir.clone())
+        settings: Settings::new(NodeId(config.node_id)),
+        ..config.broker.clone()
     }
 }

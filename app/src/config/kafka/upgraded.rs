@@ -33,7 +33,7 @@ pub(super) fn was_ignored(name: &str) -> bool {
 
 /// Fails if the node has data, and the operator has not confirmed settings that it may have run without.
 pub(crate) fn check_confirmed(resolved: &Resolved) -> Result<(), Failure> {
-    let directory = &resolved.config.data_dir;
+    let directory = &resolved.config.broker.data_dir;
     let mark = directory.join(MARK);
     let is_new = || !holds_data(directory).unwrap_or(true);
     if resolved.once_ignored.is_empty() || is_new() || mark.exists() {

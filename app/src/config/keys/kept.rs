@@ -12,7 +12,7 @@ pub(crate) const KEYS: &[Key] = &[
         Kind::Integer { min: 1, max: LONG },
         Default::Is("200000"),
         "The maximum number of partition replicas that clients can create on one node.",
-        |config, value| config.kept.partitions = value.number(),
+        |config, value| config.broker.kept.partitions = value.number(),
     ),
     key(
         Section::Limits,
@@ -21,7 +21,7 @@ pub(crate) const KEYS: &[Key] = &[
         Default::Is("268435456"),
         "The maximum memory for cluster metadata: topics, configurations, users, ACLs, quotas and \
          delegation tokens. The default may be lower under a cgroup memory limit.",
-        |config, value| config.kept.metadata_bytes = value.number(),
+        |config, value| config.broker.kept.metadata_bytes = value.number(),
     ),
     key(
         Section::Limits,
@@ -30,7 +30,7 @@ pub(crate) const KEYS: &[Key] = &[
         Default::Is("268435456"),
         "The maximum memory for the consumer groups that this node coordinates, including their \
          committed offsets. The default may be lower under a cgroup memory limit.",
-        |config, value| config.kept.groups_bytes = value.number(),
+        |config, value| config.broker.kept.groups_bytes = value.number(),
     ),
     key(
         Section::Limits,
@@ -39,7 +39,7 @@ pub(crate) const KEYS: &[Key] = &[
         Default::Is("134217728"),
         "The maximum memory for the transactional IDs that this node coordinates. The default may \
          be lower under a cgroup memory limit.",
-        |config, value| config.kept.transactions_bytes = value.number(),
+        |config, value| config.broker.kept.transactions_bytes = value.number(),
     ),
     key(
         Section::Limits,
@@ -48,7 +48,7 @@ pub(crate) const KEYS: &[Key] = &[
         Default::Is("1000000"),
         "The maximum number of idempotent producer states on this node, one per producer and \
          partition. The default may be lower under a cgroup memory limit.",
-        |config, value| config.kept.producers = value.number(),
+        |config, value| config.broker.kept.producers = value.number(),
     ),
     key(
         Section::Limits,
@@ -57,7 +57,7 @@ pub(crate) const KEYS: &[Key] = &[
         Default::Is("16000000"),
         "The maximum number of aborted transactions that this node tracks, counted once per \
          partition. The default may be lower under a cgroup memory limit.",
-        |config, value| config.kept.aborted = value.number(),
+        |config, value| config.broker.kept.aborted = value.number(),
     ),
     key(
         Section::Limits,

@@ -13,7 +13,7 @@ pub(crate) const KEYS: &[Key] = &[
         Default::Is("10000"),
         "The maximum number of consumer lag series in /metrics, one per group and partition. \
          Series beyond the limit are omitted and counted. 0 disables the lag series.",
-        |config, value| config.consumer_lag_series_max = value.number(),
+        |config, value| config.broker.consumer_lag_series_max = value.number(),
     ),
     key(
         Section::Operations,
@@ -22,7 +22,7 @@ pub(crate) const KEYS: &[Key] = &[
         Default::Unset("unlimited"),
         "The maximum number of per-partition series in /metrics; each partition has twelve. \
          Node-level totals always include all partitions.",
-        |config, value| config.partition_series_max = Some(value.number()),
+        |config, value| config.broker.partition_series_max = Some(value.number()),
     ),
     kafka(Section::Operations, "metrics_clients_max"),
     kafka(Section::Operations, "auto_balance_enable"),

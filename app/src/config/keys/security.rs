@@ -454,7 +454,7 @@ pub(crate) const KEYS: &[Key] = &[
         Kind::Address,
         Default::Unset("bind_addr, or the address of the first listener"),
         "The IP address that the Raft port listens on, such as that of a private network.",
-        |config, value| config.raft_addr = Some(value.address()),
+        |config, value| config.broker.raft_addr = Some(value.address()),
     ),
     key(
         Section::Security,
