@@ -13,7 +13,6 @@ const AUDIT: &str = "audit";
 pub(crate) const ORDER: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 /// The DNS library logs dozens of lines for each query, so the root level takes it no further than `info`.
 const DNS_LIBRARY: &str = "hickory";
-const DNS_LIBRARY_LIMIT: &str = "hickory=info";
 const INFO: usize = 3;
 const CHANGED_MAX: usize = 100;
 const NAME_MAX_BYTES: usize = 200;
@@ -41,10 +40,12 @@ impl Levels {
         directives.join(",")
     }
 
-    /// The directive that must precede this filter, in which a later one for the same target wins.
-    pub(super) fn limit_of_libraries(filter: &str) -> Option<&'static str> {
+    /// The directive with which this filter gives the DNS library the level that [`Levels::of`] reports.
+    /// It must precede the filter, in which a later one for the same target wins.
+    pub(super) fn limit_of_libraries(filter: &str) -> Option<String> {
         let levels = Levels { configured: filter.to_owned(), ..Levels::default() };
-        (levels.of(ROOT) > INFO).then_some(DNS_LIBRARY_LIMIT)
+        let level = levels.of(DNS_LIBRARY);
+        (level < levels.of(ROOT)).then(|| format!("{DNS_LIBRARY}={}", ORDER[level]))
     }
 
     pub(crate) fn all(&self) -> Vec<(String, &'static str)> {
@@ -154,6 +155,14 @@ fn is_logger(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_root_level_takes_the_dns_library_no_further_than_info() {
+        let limits = ["warn", "info", "debug", "info,TRACE", "debug,hickory=debug"]
+            .map(Levels::limit_of_libraries);
+        let info = Some("hickory=INFO");
+        assert_eq!(limits.each_ref().map(Option::as_deref), [None, None, info, info, None]);
+    }
 
     #[test]
     fn changes_lie_over_the_filter_and_spare_the_audit_log() {

@@ -186,7 +186,8 @@ const QUIET: &str = "glommio::reactor=off";
 
 fn parse(filter: &str) -> Result<EnvFilter, Failure> {
     let quiet = (!filter.contains("glommio")).then_some(QUIET);
-    let directives = [quiet, Levels::limit_of_libraries(filter), Some(filter)];
+    let limit = Levels::limit_of_libraries(filter);
+    let directives = [quiet, limit.as_deref(), Some(filter)];
     let whole = Vec::from_iter(directives.into_iter().flatten()).join(",");
     EnvFilter::builder().parse(&whole).map_err(|error| {
         Failure::new(Exit::Usage, format!("log filter `{filter}`: {error}"))
