@@ -343,8 +343,8 @@ impl Groups {
 
     /// The caller knows that a leader does not hear from a majority: it steps down at once, and asks another
     /// replica to campaign, which may still hear it.
-    pub fn give_way(&self, group: GroupId) {
-        self.inner.driver.borrow_mut().give_way(group);
+    pub fn step_down_for_successor(&self, group: GroupId) {
+        self.inner.driver.borrow_mut().step_down_for_successor(group);
         self.wake();
     }
 

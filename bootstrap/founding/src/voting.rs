@@ -102,7 +102,7 @@ impl Founding {
             if !self.is_mutated(Mutation::PromiseInMemory) {
                 self.save(out);
             }
-            self.give_way();
+            self.wait_for_other_ballot();
         }
         Body::Promise { ballot, accepted: self.stored.accepted.clone() }
     }
@@ -125,7 +125,7 @@ impl Founding {
         if self.stored.accepted.as_ref().map(|(last, _)| *last) != Some(ballot) {
             self.stored.accepted = Some((ballot, cluster));
             self.save(out);
-            self.give_way();
+            self.wait_for_other_ballot();
         }
         Body::Accepted { ballot }
     }
@@ -163,7 +163,7 @@ impl Founding {
     pub(crate) fn fall_behind(&mut self, promised: Ballot) {
         if matches!(&self.stage, Stage::Proposing(proposal) if proposal.ballot < promised) {
             self.ahead = self.ahead.max(promised);
-            self.give_way();
+            self.wait_for_other_ballot();
         }
     }
 
@@ -185,7 +185,7 @@ impl Founding {
     }
 
     /// Waits for another node's ballot.
-    fn give_way(&mut self) {
+    fn wait_for_other_ballot(&mut self) {
         self.hold = self.rules.hold;
         if matches!(self.stage, Stage::Proposing(_) | Stage::Open { .. }) {
             self.stage = Stage::Open { waited: 0 };

@@ -72,9 +72,9 @@ impl Connection {
             frames.shrink();
             Box::pin(self.stay_muted()).await?;
         }
-        if self.must_give_way(frames) {
+        if self.must_pause_reading(frames) {
             frames.shrink();
-            Box::pin(self.unless_client_leaves(self.give_way(frames))).await?;
+            Box::pin(self.unless_client_leaves(self.pause_reading(frames))).await?;
         }
         frames.set_slow(self.slow_since.get().is_some());
         Ok(())
@@ -102,7 +102,7 @@ impl Connection {
         }
     }
 
-    fn must_give_way(&self, frames: &FrameReader) -> bool {
+    fn must_pause_reading(&self, frames: &FrameReader) -> bool {
         self.slow_since.get().is_some()
             && self.network.memory.is_crowded()
             && self.exceeds_share(frames.next_length())
@@ -123,13 +123,13 @@ impl Connection {
 
     /// A producer waits at most as long as it has been slow, so one late response costs it little. The
     /// second limit is for a client that gives up, which cannot be noticed behind its unread request.
-    async fn give_way(&self, frames: &FrameReader) {
+    async fn pause_reading(&self, frames: &FrameReader) {
         let now = self.shard.now();
         let slow_for = now.saturating_since(self.slow_since.get().unwrap_or(now));
         let until = now + slow_for.min(self.network.limits.linger);
-        while self.must_give_way(frames) && self.shard.now() < until {
+        while self.must_pause_reading(frames) && self.shard.now() < until {
             // The writing half has this polled again after each response.
-            let over = poll_fn(|_| match self.must_give_way(frames) {
+            let over = poll_fn(|_| match self.must_pause_reading(frames) {
                 true => Poll::Pending,
                 false => Poll::Ready(()),
             });

@@ -429,9 +429,9 @@ impl Driver {
 
     /// The caller knows that a leader does not hear from a majority: it steps down at once, and asks another
     /// replica to campaign, which may still hear it.
-    pub fn give_way(&mut self, group: GroupId) {
+    pub fn step_down_for_successor(&mut self, group: GroupId) {
         if let Ok((key, group)) = self.running(group) {
-            group.give_way();
+            group.step_down_for_successor();
             self.wake(key);
         }
     }

@@ -304,7 +304,7 @@ impl Partition {
     }
 
     /// An isolated leader gives way: the other replicas may have elected another one.
-    pub(crate) fn give_way(&mut self) {
+    pub(crate) fn become_follower(&mut self) {
         assert!(self.is_isolated(), "the partition has a leader");
         self.leadership = Leadership::Follower { term: self.term() };
         self.waiters.leadership_lost();

@@ -80,7 +80,7 @@ impl Group {
     }
 
     /// Ends the leadership of a replica that does not hear from a majority.
-    pub(crate) fn give_way(&mut self) {
+    pub(crate) fn step_down_for_successor(&mut self) {
         let Some(heir) = self.most_advanced().filter(|_| self.is_leader()) else { return };
         let term = self.raw.raft.term;
         self.raw.raft.become_follower(term, INVALID_ID);

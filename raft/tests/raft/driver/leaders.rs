@@ -195,7 +195,7 @@ fn a_leader_that_hears_nobody_asks_another_one_to_campaign() {
         let mut net = led_by_one();
         net.deaf = vec![1];
         if is_known {
-            net.node(1).driver.give_way(GROUP);
+            net.node(1).driver.step_down_for_successor(GROUP);
             net.settle();
         }
         for _ in 0..20 {
@@ -237,7 +237,7 @@ fn a_fenced_replica_gets_no_call_from_an_earlier_turn() {
         let mut net = net_of(&[1, 2, 3]);
         net.elect_first();
         let node = net.node(1);
-        node.driver.give_way(GROUP);
+        node.driver.step_down_for_successor(GROUP);
         node.driver.turn(&mut node.journal).expect("the journal works");
         if is_fenced {
             node.driver.fence(super::harness::owner(1), "a test".to_owned());

@@ -24,7 +24,7 @@ const PENDING_MEMBER_BYTES: usize = 1280;
 /// Each record of a commit repeats the name of its group.
 const NAME_COPIES_MAX_BYTES: usize = 16 << 20;
 /// The most groups that give way in one event, which adds at most one. More would delay its response.
-const GIVE_WAY_STEP_GROUPS: usize = 256;
+const EVICTION_STEP_GROUPS: usize = 256;
 
 /// The parts of a group's memory that are not looked at after every event.
 #[derive(Debug, Default)]
@@ -116,9 +116,9 @@ impl Coordinator {
     }
 
     /// Near the limit, removes groups without members and offsets before their next retention check.
-    pub(super) fn give_way(&mut self, now: Now) {
+    pub(super) fn evict_empty_groups(&mut self, now: Now) {
         self.count();
-        for _ in 0..GIVE_WAY_STEP_GROUPS {
+        for _ in 0..EVICTION_STEP_GROUPS {
             if !self.allowance.is_crowded() {
                 return;
             }

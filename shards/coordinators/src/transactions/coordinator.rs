@@ -1,6 +1,6 @@
 //! The transactional ids of one partition of `__transaction_state`: a synchronous state machine.
 //!
-//! Events: `init`, `add`, `end`, `time_out`, `marked`, `complete`, `expire`, `give_way`, and those of `recovery`. After
+//! Events: `init`, `add`, `end`, `time_out`, `marked`, `complete`, `expire`, `evict_idle_ids`, and those of `recovery`. After
 //! each one the owner takes `records` for the log, and `decided` to write markers once these records are
 //! committed. State changes before its record is in the log, so every answer must wait for that too.
 //!
@@ -62,7 +62,7 @@ impl Coordinator {
     }
 
     /// Lets its idle ids give way with those of the node's other coordinators from now on.
-    pub(crate) fn give_way_in(&mut self, node: NodeIds) {
+    pub(crate) fn join_eviction(&mut self, node: NodeIds) {
         let idle = self.transactions.iter().filter(|(_, known)| known.state.is_idle());
         self.idle.join(node, idle.map(|(id, known)| (id.as_str(), known.updated_ms)));
     }
@@ -337,7 +337,7 @@ impl Coordinator {
     }
 
     /// Forgets some idle ids if the node is near its limit. Returns whether more are waiting.
-    pub(crate) fn give_way(&mut self, now: Now) -> bool {
+    pub(crate) fn evict_idle_ids(&mut self, now: Now) -> bool {
         let (due, has_more) = self.idle.choose();
         for id in due {
             let used_ms = self.forget(&id).updated_ms;

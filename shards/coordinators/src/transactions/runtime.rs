@@ -336,7 +336,7 @@ async fn load(shard: &Shard, log: &dyn CoordinatorLog, epoch: i32) -> Result<Coo
     coordinator.recovered = recovered;
     coordinator.count_in(&Allowances::of(shard).transactions);
     if !shard.is_mutated(Mutation::KeepEndedIds) {
-        coordinator.give_way_in(NodeIds::of(shard));
+        coordinator.join_eviction(NodeIds::of(shard));
     }
     Ok(coordinator)
 }
@@ -437,7 +437,7 @@ impl PartitionTransactions {
             }
             let outcome = event(&mut self.coordinator.borrow_mut(), Now::on(&self.shard));
             let has_written = self.settle();
-            self.give_way();
+            self.evict_idle_ids();
             if !matches!(outcome, Err(TransactionError::Unavailable)) {
                 return (outcome, has_written);
             }
@@ -447,8 +447,8 @@ impl PartitionTransactions {
     }
 
     /// Expires some ids if the node is near its limit. Returns whether more are waiting.
-    fn give_way(self: &Rc<Self>) -> bool {
-        let has_more = self.coordinator.borrow_mut().give_way(Now::on(&self.shard));
+    fn evict_idle_ids(self: &Rc<Self>) -> bool {
+        let has_more = self.coordinator.borrow_mut().evict_idle_ids(Now::on(&self.shard));
         self.settle();
         has_more
     }
@@ -531,7 +531,7 @@ impl PartitionTransactions {
         while !self.journal.has_ended() {
             // After an error the next check tries again.
             let _ = self.event(false, Coordinator::time_out).await;
-            while self.give_way() {
+            while self.evict_idle_ids() {
                 self.shard.yield_now().await;
             }
             let config = config.get();

@@ -106,7 +106,7 @@ fn take_step(broker: &Broker, reservation: &mut Reservation) {
     }
     match groups.propose_membership(META_GROUP, &steps) {
         Ok(_) => steps.iter().for_each(|step| tell(broker, step, &membership)),
-        Err(MembershipError::LeaderLeaves) => give_way(broker, &followers),
+        Err(MembershipError::LeaderLeaves) => transfer_to_successor(broker, &followers),
         // An earlier change is under way, the replica lacks too much, or another node leads by now.
         Err(error) => tracing::debug!("the membership of __meta does not change yet: {error}"),
     }
@@ -218,7 +218,7 @@ fn vote_steps(
 }
 
 /// This node was removed from the cluster and still leads: another one takes over, and removes it.
-fn give_way(broker: &Broker, followers: &[Follower]) {
+fn transfer_to_successor(broker: &Broker, followers: &[Follower]) {
     let able = followers.iter().filter(|follower| follower.is_voter && follower.is_active);
     if let Some(heir) = able.max_by_key(|follower| follower.matched) {
         hand_over(broker, META_GROUP, heir.replica);

@@ -121,7 +121,7 @@ pub(super) fn judge_isolated(broker: &Broker, partition: &PartitionRef) {
     let nodes: Vec<NodeId> =
         voters.filter_map(|voter| broker.nodes().node_of(&image, group, voter)).collect();
     match broker.nodes().others_may_elect(&nodes) {
-        true => partition.borrow_mut().give_way(),
+        true => partition.borrow_mut().become_follower(),
         false => partition.borrow_mut().refuse_appends(),
     }
 }

@@ -232,7 +232,7 @@ impl PartitionGroups {
             return;
         }
         if !self.shard.is_mutated(Mutation::KeepEndedIds) {
-            self.coordinator.borrow_mut().give_way(Now::on(&self.shard));
+            self.coordinator.borrow_mut().evict_empty_groups(Now::on(&self.shard));
         }
         let output = self.coordinator.borrow_mut().take_output();
         let encoded = self.coordinator.borrow_mut().take_encoded();

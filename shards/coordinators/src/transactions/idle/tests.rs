@@ -38,7 +38,7 @@ impl Node {
             }
             let mut coordinator = Coordinator::restore(now, found);
             coordinator.count_in(&ids.allowance);
-            coordinator.give_way_in(ids.clone());
+            coordinator.join_eviction(ids.clone());
             coordinator
         });
         Node { ids, coordinators, now }
@@ -53,7 +53,7 @@ impl Node {
         let (now, home) = (self.now, self.home(id));
         home.spare_id = Some(1);
         let outcome = home.init(now, (id, user), 60_000, None);
-        home.give_way(now);
+        home.evict_idle_ids(now);
         outcome
     }
 
@@ -70,7 +70,7 @@ impl Node {
             home.add(now, writer, &[], 1000).unwrap();
             home.end(now, writer, Marker::Commit, false).unwrap();
             home.complete(now, id);
-            home.give_way(now);
+            home.evict_idle_ids(now);
         }
     }
 
@@ -256,11 +256,11 @@ fn a_node_above_its_limit_lets_new_ids_retry_and_spares_an_id_that_is_used() {
     let mut next = Node::replaying(&first.coordinators, LIMIT_BYTES / 2);
     let now = next.now;
     assert_eq!(next.init(ANYONE, "new"), Err(TransactionError::Loading));
-    while next.home("new").give_way(now) {}
+    while next.home("new").evict_idle_ids(now) {}
     let due = next.ids.lock().due.first().map(|(_, stamp)| *stamp).expect("of the other one");
     let used = [next.ids.lock().ids[&due].id.to_string()];
     next.init_all(ANYONE, &used);
-    next.coordinators.iter_mut().for_each(|it| while it.give_way(now) {});
+    next.coordinators.iter_mut().for_each(|it| while it.evict_idle_ids(now) {});
     next.init_all(ANYONE, &["new".into()]);
     assert!(next.has_all(&used) && next.has_all(&checkpoints("job", 120..220)));
     assert_eq!(next.ids.allowance.refusals(), 0);
