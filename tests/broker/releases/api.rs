@@ -7,7 +7,6 @@
 use serde_json::Value;
 
 use super::surface::Lines;
-use super::yaml;
 use crate::support::eventually;
 use crate::support::http::get;
 
@@ -20,7 +19,7 @@ impl Api {
     pub fn of_node(port: u16) -> Api {
         let response = get(port, "/api/v1/openapi.yaml");
         assert_eq!(response.status, 200, "{}", response.body);
-        Api { port, file: yaml::parse(&response.body) }
+        Api { port, file: yaml_serde::from_str(&response.body).unwrap() }
     }
 
     pub fn names(&self) -> Lines {

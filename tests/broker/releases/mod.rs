@@ -25,7 +25,6 @@ mod setup;
 mod surface;
 mod tiered;
 mod workload;
-mod yaml;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
