@@ -20,7 +20,7 @@ impl Resolver {
                 return self.mistakes.push(Mistake::Unreadable { path, reason });
             }
         };
-        let settings = file::settings(&text::decode(&bytes, |_| text::FOREIGN));
+        let settings = file::settings(&text::decode(&bytes));
         let is_ours = |settings: &Vec<file::Setting>| {
             settings.iter().all(|it| registry::find(&it.key).is_some() || is_override(&it.key))
         };

@@ -12,6 +12,7 @@ use wal::folders::FOLDERS_MAX;
 
 use super::peers;
 use crate::input::amounts::{self, Unreadable, MINUTE_MS};
+use crate::input::path;
 
 /// How an option's value is written and which values are legal. Ranges are inclusive.
 #[derive(Clone, Copy, Debug)]
@@ -163,6 +164,12 @@ impl Kind {
     /// Parses `text`. The error is a sentence without the option's name, naming what is legal.
     pub(crate) fn parse(&self, text: &str) -> Result<Value, String> {
         let text = text.trim();
+        let check_path = |text: &str| path::check(text.as_ref()).map_err(|form| form.to_string());
+        match self {
+            Kind::Path => check_path(text)?,
+            Kind::Folders => text.split(',').try_for_each(check_path)?,
+            _ => {}
+        }
         let parsed = match *self {
             Kind::Bool => match text.to_ascii_lowercase().as_str() {
                 "true" | "yes" | "y" | "on" | "enabled" | "1" => Some(Value::Bool(true)),

@@ -18,9 +18,18 @@ pub(crate) enum Meaning {
     Unknown(String),
 }
 
+/// A form in which other programs take a path. Read literally, it would name another place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unsupported {
+    #[error("a URL is not a path; remove `file://`")]
+    Url,
+    #[error("a backslash does not escape a space in a path; remove it")]
+    EscapedSpace,
+}
+
 /// Reads the value of a flag.
 pub(crate) fn parser() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().map(of_system)
+    PathBufValueParser::new().map(of_system).try_map(|path| check(&path).map(|()| path))
 }
 
 /// The path in a variable of this process, unless it is unset or empty.
@@ -42,9 +51,7 @@ pub(crate) fn meant(text: &str) -> PathBuf {
 }
 
 pub(crate) fn meaning(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Meaning {
-    // A folder that cannot be searched may hold it.
-    let is_absent = |error: std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
-    let exists = || !Path::new(text).symlink_metadata().is_err_and(is_absent);
+    let exists = || may_exist(Path::new(text));
     match expanded(text, variable) {
         Meaning::Clear(path) if path != text && exists() => Meaning::AlsoLiteral(path),
         Meaning::Unknown(_) if exists() => Meaning::Clear(text.into()),
@@ -52,32 +59,38 @@ pub(crate) fn meaning(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> 
     }
 }
 
+/// Refuses an expanded path that has an unsupported form, unless it exists.
+pub(crate) fn check(path: &Path) -> Result<(), Unsupported> {
+    let text = path.to_string_lossy();
+    let forms = [("file://", Unsupported::Url), ("\\ ", Unsupported::EscapedSpace)];
+    match forms.into_iter().find(|(sign, _)| text.contains(*sign)) {
+        Some((_, form)) if !may_exist(path) => Err(form),
+        _ => Ok(()),
+    }
+}
+
+/// A directory that cannot be searched may hold it.
+fn may_exist(path: &Path) -> bool {
+    !path.symlink_metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+}
+
 fn expanded(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Meaning {
     if word::unquoted(text) == text.trim() && text.contains(" # ") {
         return Meaning::Unknown("` # ` may begin a comment".into());
     }
-    let text = word::unquoted(text).replace("\\ ", " ");
-    let text = text.strip_prefix("file://").filter(|it| it.starts_with('/')).unwrap_or(&text);
-    let text = match text.strip_prefix('~') {
-        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("${{HOME}}{rest}"),
-        Some(_) => return Meaning::Unknown("`~` may stand for the home of another user".into()),
-        None => text.to_owned(),
-    };
-    let mut parts = text.split('$');
-    let mut path = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let is_of_name = |it: char| it.is_ascii_alphanumeric() || it == '_';
-        let braced = part.strip_prefix('{').and_then(|it| it.split_once('}'));
-        let (name, rest) = braced.unwrap_or_else(|| {
-            part.split_at(part.find(|it| !is_of_name(it)).unwrap_or(part.len()))
-        });
-        match variable(name).filter(|value| !value.is_empty()) {
-            _ if name.is_empty() => path += &format!("${part}"),
-            Some(value) => path += &(value + rest),
-            None => return Meaning::Unknown(format!("${name} is not set")),
-        }
+    if text.contains("$$") {
+        return Meaning::Unknown("`$$` may stand for one `$` or for two".into());
     }
-    Meaning::Clear(path)
+    let text = word::unquoted(text);
+    let value = |name: &str| variable(name).filter(|value| !value.is_empty());
+    let required = |name: &str| value(name).map(Some).ok_or(());
+    match shellexpand::full_with_context(text, || value("HOME"), required) {
+        Ok(path) if text.starts_with('~') && path.starts_with('~') => {
+            Meaning::Unknown("`~` stands for another user's home, or $HOME is not set".into())
+        }
+        Ok(path) => Meaning::Clear(path.into_owned()),
+        Err(unset) => Meaning::Unknown(format!("${} is not set", unset.var_name)),
+    }
 }
 
 #[cfg(test)]
@@ -90,24 +103,32 @@ mod tests {
 
     #[test]
     fn a_path_is_expanded_as_by_a_shell() {
-        let forms = "~/my data|\"~/my data\"|$HOME/my data\r|${HOME}/my\\ data|file:///home/a/my data|'~/my data' # c";
+        let forms = "~/my data|\"~/my data\"|$HOME/my data\r|${HOME}/my data|'~/my data' # c";
         for form in forms.split('|') {
             assert_eq!(read(form), Meaning::Clear("/home/a/my data".into()), "{form}");
         }
         assert_eq!(read("/a~ #1/b$"), Meaning::Clear("/a~ #1/b$".into()));
         assert_eq!(read("$DISK/data"), Meaning::Unknown("$DISK is not set".into()));
-        for doubtful in ["~bob/data", "/data # the fast disk"] {
+        for doubtful in ["~bob/data", "/data # the fast disk", "/data$$"] {
             assert!(matches!(read(doubtful), Meaning::Unknown(_)), "{doubtful}");
         }
+        assert!(matches!(meaning("~/data", &|_| None), Meaning::Unknown(_)));
+    }
+
+    #[test]
+    fn a_url_and_an_escaped_space_are_refused() {
+        assert_eq!(check(&meant("file:///home/a/my data")), Err(Unsupported::Url));
+        assert_eq!(check(&meant("/home/a/my\\ data")), Err(Unsupported::EscapedSpace));
     }
 
     #[test]
     fn a_path_that_exists_means_itself() {
         let folder = tempfile::tempdir().unwrap();
-        for name in ["$HOME", "$DISK", "a # 1"] {
+        for name in ["$HOME", "$DISK", "a # 1", "a\\ b"] {
             let path = folder.path().join(name);
             std::fs::create_dir(&path).unwrap();
             assert_eq!(meant(path.to_str().unwrap()), path);
+            assert_eq!(check(&path), Ok(()));
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A file in UTF-8 or UTF-16 is read as such. Other bytes are ISO 8859-1, as in Java. Pure.
 
+use encoding_rs::{Encoding, UTF_8};
 use java_properties::{LineContent, PropertiesIter};
 
 use super::text;
@@ -31,10 +32,10 @@ pub(crate) fn parse(bytes: &[u8]) -> Vec<Property> {
 
 /// Also those that a later line replaces.
 pub(crate) fn with_repeats(bytes: &[u8]) -> Vec<Property> {
-    let text = text::decode(bytes, char::from);
+    let text = decode(bytes);
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let mut found: Vec<Property> = Vec::new();
-    for read in PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8) {
+    for read in PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8) {
         let line = read.as_ref().map_or_else(|it| it.line_number(), |it| Some(it.line_number()));
         let Some(line) = line else { break };
         let written = lines.get(line - 1).copied().unwrap_or_default();
@@ -49,6 +50,17 @@ pub(crate) fn with_repeats(bytes: &[u8]) -> Vec<Property> {
         found.push(Property { name, value, literal, line });
     }
     found
+}
+
+/// Java writes ISO 8859-1, and an editor may since have added UTF-8 to the same file.
+fn decode(bytes: &[u8]) -> String {
+    if Encoding::for_bom(bytes).is_some_and(|(encoding, _length)| encoding != UTF_8) {
+        return text::decode(bytes);
+    }
+    let characters = bytes.utf8_chunks().flat_map(|chunk| {
+        chunk.valid().chars().chain(chunk.invalid().iter().copied().map(char::from))
+    });
+    text::decode(String::from_iter(characters).as_bytes())
 }
 
 /// The value of an option in a JAAS line, such as `Module required username="a" password=b;`.

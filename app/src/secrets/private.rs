@@ -32,9 +32,9 @@ pub(super) fn shared_key(path: &Path) -> Result<Secret, String> {
 
 /// The key as release 26be897 reads it, with a byte order mark or a carriage return, if it has one. A pipe is not touched.
 pub(crate) fn unclean_key(path: &Path) -> Option<String> {
-    let bytes = path.is_file().then(|| text::bytes(path).ok())??;
+    let bytes = path.is_file().then(|| text::binary(path).ok())??;
     let line = std::str::from_utf8(&bytes).ok()?.lines().next()?;
-    let is_clean = text::decode(&bytes, char::from).lines().next() == Some(line);
+    let is_clean = !line.contains(['\u{feff}', '\r', '\0', '\x1a']);
     (!is_clean && line.len() >= TOKEN_MIN_BYTES).then(|| line.to_owned())
 }
 

@@ -121,5 +121,5 @@ fn stamps(files: &[PathBuf]) -> Vec<Option<(u64, i64, i64)>> {
 }
 
 fn contents(files: &[PathBuf]) -> Vec<Option<Vec<u8>>> {
-    files.iter().map(|path| text::bytes(path).ok()).collect()
+    files.iter().map(|path| text::binary(path).ok()).collect()
 }

@@ -71,6 +71,34 @@ fn a_configuration_file_reads_alike_however_it_is_saved() {
 }
 
 #[test]
+fn a_form_that_could_be_misread_is_refused_with_what_to_change() {
+    let directory = tempfile::tempdir().unwrap();
+    let said = |flags: &[&str], variables: &[(&str, &str)]| {
+        let (code, said) = refusal(output(&mut check(directory.path(), flags, variables)));
+        assert_eq!(code, 2, "{said}");
+        said
+    };
+    for (name, line) in [("a.toml", "rack = \"a\"\n"), ("server.properties", "broker.rack=a\n")] {
+        for (saved, advice) in [
+            (Vec::from_iter(line.encode_utf16().flat_map(u16::to_le_bytes)), "line 1 has a NUL"),
+            (format!("\n\u{feff}{line}").into(), "line 2 begins with a stray byte order mark"),
+            (format!("{line}\x1a").into(), "line 2 ends with Ctrl-Z"),
+        ] {
+            std::fs::write(directory.path().join(name), saved).unwrap();
+            assert!(said(&["--config", name], &[]).contains(advice), "{name}: {advice}");
+        }
+    }
+    for (path, advice) in [("file:///srv/a", "remove `file://`"), ("~/a\\ b", "a backslash")] {
+        for flag in ["--data-dir", "--config"] {
+            assert!(said(&[flag, path], &[]).contains(advice), "{flag} {path}");
+        }
+        for variable in ["CHRONIK_DATA_DIR", "CHRONIK_CONFIG"] {
+            assert!(said(&[], &[(variable, path)]).contains(advice), "{variable}={path}");
+        }
+    }
+}
+
+#[test]
 fn variables_arrive_as_an_env_file_or_kubernetes_leaves_them() {
     let folder = tempfile::tempdir().unwrap();
     let variables = [

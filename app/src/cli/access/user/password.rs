@@ -70,14 +70,7 @@ fn of_input() -> Result<Secret, Failure> {
         return Err(usage("standard input is a terminal, which would show the password")
             .hint("pipe it in: `read -rs p; echo \"$p\" | chronik-server user …`"));
     }
-    let mut bytes = Vec::new();
-    let read = input.take(INPUT_MAX_BYTES).read_to_end(&mut bytes);
-    read.map_err(|error| usage(format!("standard input: {error}")))?;
-    let text = text::decode(&bytes, |_| text::FOREIGN);
-    match text.lines().find(|line| !line.is_empty()).unwrap_or_default() {
-        line if line.contains(text::FOREIGN) => {
-            Err(usage(format!("standard input {}", text::FOREIGN_ADVICE)))
-        }
-        line => Ok(Secret::new(line)),
-    }
+    let text = text::read_from(input.take(INPUT_MAX_BYTES))
+        .map_err(|error| usage(format!("standard input: {error}")))?;
+    Ok(Secret::new(text.lines().find(|line| !line.is_empty()).unwrap_or_default()))
 }
