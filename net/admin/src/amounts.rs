@@ -2,6 +2,9 @@
 //!
 //! Pure. A text has one meaning or is refused: nothing is guessed. Fractions are rounded to the nearest byte or
 //! millisecond.
+//!
+//! Lengths of time share the reader of numbers with sizes. jiff's parser would read `1,000s` as one second, and
+//! refuses `1.5d` and the `2147483647h` by which Kafka's files mean no limit.
 
 /// Why a text is not an amount.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
