@@ -3,6 +3,9 @@
 //! Each quota is a token bucket that all shards share, behind a lock that only clients with a quota
 //! take. A client that overdraws its bucket is answered at once with the time that repays the debt, and
 //! its connection starts no request for that time. A Fetch gets no records while there is a debt.
+//!
+//! These buckets are no [`rt::RateLimiter`], which keeps a debt as time. As in Kafka, a quota keeps what was
+//! used in bytes or partitions, so a changed quota changes the throttle time at once, and charges can be refunded.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -119,7 +122,7 @@ impl Quota {
         if throttle_ms > 0 {
             mute(&self.broker, context, Duration::from_millis(throttle_ms as u64));
             let (entity, limit) = (self.entity.clone(), self.per_second);
-            activity::note(&self.broker, context, |row, last_ms| {
+            activity::note(self.broker.shard(), context, |row, last_ms| {
                 let throttled = Throttled { entity, limit, last_ms, delay_ms: throttle_ms };
                 row.throttles.insert(self.key.1, throttled);
             });
@@ -187,7 +190,7 @@ pub(crate) fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
         let is_default = quota.entity.ip == QuotaName::Default;
         let rejected =
             Rejected { is_default, limit: quota.per_second, last_ms: broker.shard().wall_ms() };
-        activity::with_table(broker, |table| table.note_rejection(address, rejected));
+        activity::with_table(broker.shard(), |table| table.note_rejection(address, rejected));
     }
     is_admitted
 }

@@ -22,7 +22,7 @@ use crate::shard::Broker;
 /// Starts to handle a request. The order of Produce requests is fixed as [`net::Service::call`] describes.
 pub(crate) fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
     let body = std::mem::replace(&mut request.body, RequestKind::ApiVersions(Default::default()));
-    diagnosis::samples::note_request(&broker, &request.context, &body);
+    diagnosis::samples::note_request(broker.shard(), &request.context, &body);
     match body {
         RequestKind::Produce(body) => records::produce::handle(broker, request, body),
         RequestKind::Fetch(body) => Box::pin(records::fetch::handle(broker, request, body)),

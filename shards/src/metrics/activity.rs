@@ -12,9 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use metadata::access::{Operation, QuotaEntity, Rate, Resource};
 use metadata::GroupId;
 use net::{ApiKey, ConnectionContext};
+use rt::Shard;
 use serde::{Deserialize, Serialize};
-
-use crate::shard::Broker;
 
 const KEPT_MS: i64 = 24 * 3_600_000;
 const ROWS_MAX: usize = 4096;
@@ -120,31 +119,27 @@ pub(crate) struct Table {
 }
 
 /// The table of this node. The first call begins it.
-pub(crate) fn with_table<T>(broker: &Broker, work: impl FnOnce(&mut Table) -> T) -> T {
-    let new = || Table { since_ms: broker.shard().wall_ms(), ..Table::default() };
-    let table = broker.shard().common(|| Arc::new(Mutex::new(new())));
+pub(crate) fn with_table<T>(shard: &Shard, work: impl FnOnce(&mut Table) -> T) -> T {
+    let new = || Table { since_ms: shard.wall_ms(), ..Table::default() };
+    let table = shard.common(|| Arc::new(Mutex::new(new())));
     let mut table = table.lock().unwrap_or_else(PoisonError::into_inner);
     work(&mut table)
 }
 
 /// Changes the row of a connection's client, because it is in trouble. `change` also gets the time.
-pub(crate) fn note(
-    broker: &Broker,
-    context: &ConnectionContext,
-    change: impl FnOnce(&mut Row, i64),
-) {
-    let (names, now_ms) = (Names::of(context), broker.shard().wall_ms());
-    with_table(broker, |table| change(table.row(names, now_ms), now_ms));
+pub(crate) fn note(shard: &Shard, context: &ConnectionContext, change: impl FnOnce(&mut Row, i64)) {
+    let (names, now_ms) = (Names::of(context), shard.wall_ms());
+    with_table(shard, |table| change(table.row(names, now_ms), now_ms));
 }
 
 /// The same for an ordinary request. With more clients than rows, these must not keep the shards choosing rows.
 pub(crate) fn sample(
-    broker: &Broker,
+    shard: &Shard,
     context: &ConnectionContext,
     change: impl FnOnce(&mut Row, i64),
 ) {
-    let (names, now_ms) = (Names::of(context), broker.shard().wall_ms());
-    with_table(broker, |table| {
+    let (names, now_ms) = (Names::of(context), shard.wall_ms());
+    with_table(shard, |table| {
         let may_drop = table.dropped_ms.is_none_or(|ms| (now_ms - ms).abs() >= DROPPING_PAUSE_MS);
         if may_drop || table.has_room_for(&names) {
             change(table.row(names, now_ms), now_ms);

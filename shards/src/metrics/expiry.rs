@@ -6,20 +6,21 @@ use std::collections::BTreeMap;
 
 use security::tls::Expiring;
 
+use crate::config::Options;
 use crate::metrics::{Labels, Samples};
-use crate::shard::{expiries, Broker};
+use crate::shard::expiries;
 
 /// More than a system's bundle of public authorities has. Those that expire last are left out.
 const SERIES_PER_PORT_MAX: usize = 256;
 
-pub(super) fn gather(broker: &Broker) -> Samples {
-    let (ports, mut samples) = (broker.options().security.tls_ports(), Samples::default());
+pub(super) fn gather(shard: &rt::Shard, options: &Options) -> Samples {
+    let (ports, mut samples) = (options.security.tls_ports(), Samples::default());
     if let Some(seconds) = ports.iter().map(|(_, it)| it.keystore.expires_s).min() {
         let help = "Earliest expiry of this node's TLS certificates, in Unix seconds.";
         let name = "chronik_certificate_expiry_time_seconds";
         samples.gauge(name, help, &Labels::none(), seconds as f64);
     }
-    for (port, expiries) in &expiries::of_node(broker) {
+    for (port, expiries) in &expiries::of_node(shard, options) {
         let mut namesakes = BTreeMap::<_, usize>::new();
         for expiry in expiries.iter().take(SERIES_PER_PORT_MAX) {
             let kind = match expiry.what {

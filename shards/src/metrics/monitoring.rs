@@ -1,18 +1,17 @@
-//! The state that monitoring keeps between scrapes, its tasks, and its calls between nodes.
+//! The state that monitoring keeps between scrapes, its tasks, and its RPC handlers.
 //!
 //! Every shard has the feature, and only shard 0 uses its state. Nothing is stored on disk.
 
 use std::rc::Rc;
 
-use bytes::Bytes;
 use rt::Semaphore;
 
 use super::{
     activity, clients, groups, hardware, holdings, lags, report, telemetry, usage, violations,
     Samples,
 };
-use crate::shard::feature::{Call, Feature};
-use crate::shard::nodes::json_calls::respond;
+use crate::shard::feature::Feature;
+use crate::shard::rpc::RpcHandler;
 use crate::shard::{positions, Broker, META_SHARD};
 
 pub(crate) struct Monitoring {
@@ -28,7 +27,7 @@ pub(crate) struct Monitoring {
 impl Monitoring {
     pub(crate) fn plug_into(broker: &Broker) {
         // The table covers the time from its first use on.
-        activity::with_table(broker, |_| ());
+        activity::with_table(broker.shard(), |_| ());
         broker.plug_in(Rc::new(Monitoring {
             clients: clients::Collector::new(broker.shard().now()),
             lags: lags::Lags::default(),
@@ -62,30 +61,30 @@ impl Feature for Monitoring {
         }
     }
 
-    fn calls(&self) -> &'static [Call] {
-        crate::calls! { broker, body;
-            positions::POSITIONS, Meta => positions::respond(&broker, body).await;
-            clients::CLIENTS, Meta => respond(&body, async |()| Some(clients::of_node(&broker).await)).await;
-            usage::USAGE, Meta => respond(&body, async |()| Some(usage::of_node(&broker).await)).await;
-            holdings::HOLDINGS, Meta => respond(&body, async |()| Some(holdings::of_node(&broker))).await;
-            violations::VIOLATIONS, Meta => respond(&body, async |topic: String| Some(violations::of_node(&broker, &topic))).await;
-            violations::TOTALS, Meta => respond(&body, async |topic: String| Some(violations::totals_of_node(&broker, &topic))).await;
-            telemetry::MOVED, Meta => respond(&body, async |(user, id): (String, [u8; 16])| {
+    fn rpcs(&self) -> &'static [RpcHandler] {
+        crate::rpcs! { broker;
+            positions::POSITIONS, Meta, request => Some(request.look_up(&broker).await);
+            clients::CLIENTS, Meta, () => Some(clients::of_node(&broker).await);
+            usage::USAGE, Meta, () => Some(usage::of_node(&broker).await);
+            holdings::HOLDINGS, Meta, () => Some(holdings::of_node(&broker));
+            violations::VIOLATIONS, Meta, topic => Some(violations::of_node(&broker, &topic));
+            violations::TOTALS, Meta, topic => Some(violations::totals_of_node(&broker, &topic));
+            telemetry::MOVED, Meta, (user, id) => {
                 telemetry::forget(&broker, &user, uuid::Uuid::from_bytes(id));
                 Some(())
-            }).await;
-            telemetry::SUMMARIES, Meta => respond(&body, async |()| telemetry::of_node(&broker).await).await;
-            report::REPORT, Meta => respond(&body, async |()| Some(report::of_node(&broker).await)).await;
-            groups::GROUPS, Meta => respond(&body, async |page| groups::read(&broker, page).await).await;
-            hardware::TEST, Meta => respond(&body, async |test| Some(hardware::run(&broker, test).await)).await;
-            hardware::DISCARD, Any => Some(Bytes::new());
+            };
+            telemetry::SUMMARIES, Meta, () => telemetry::of_node(&broker).await;
+            report::REPORT, Meta, () => Some(report::of_node(&broker).await);
+            groups::GROUPS, Meta, page => groups::read(&broker, page).await;
+            hardware::TEST, Meta, test => Some(hardware::run(&broker, test).await);
+            hardware::DISCARD, Any, _ => Some(());
         }
     }
 
-    fn distrusted_calls(&self) -> &'static [Call] {
-        crate::calls! { broker, body;
-            hardware::TEST, Meta => respond(&body, async |_: hardware::Test| Some(hardware::refusal(&broker))).await;
-            report::REPORT, Meta => respond(&body, async |()| Some(report::refusal(&broker))).await;
+    fn distrusted_rpcs(&self) -> &'static [RpcHandler] {
+        crate::rpcs! { broker;
+            hardware::TEST, Meta, _ => Some(hardware::refusal(&broker));
+            report::REPORT, Meta, () => Some(report::refusal(&broker).into());
         }
     }
 }

@@ -50,7 +50,7 @@ pub(crate) async fn in_detail(broker: &Broker, detail: Detail) -> String {
         (clients::samples(&broker).await, lags)
     };
     let (mut all, measured) = broker.call(META_SHARD, monitored).await;
-    all.merge(super::expiry::gather(broker));
+    all.merge(super::expiry::gather(broker.shard(), broker.options()));
     let node = Node::gather(broker).await;
     let health = super::health::gather(broker).await;
     let lag_series_max = broker.options().consumer_lag_series_max;

@@ -45,7 +45,7 @@ use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
 use crate::shard::replicas::{scan, synced};
 use crate::shard::router::{Message, Router};
-use crate::shard::{disk_failure, Broker, META_SHARD};
+use crate::shard::{disk_failure, expiries, Broker, META_SHARD};
 
 pub use crate::shard::start_error::StartError;
 
@@ -169,7 +169,7 @@ fn start_tasks(broker: &Broker) {
     let shard = broker.shard();
     let backlog = broker.backlog().clone();
     shard.spawn(backlog.run(broker.wal().clone(), broker.groups().clone())).detach();
-    shard.spawn(stop_on_failure(broker.clone())).detach();
+    shard.spawn(stop_on_failure(broker.groups().clone(), broker.wal().clone())).detach();
     if broker.nodes().network().is_some() {
         start_shard_tasks(broker);
     }
@@ -178,7 +178,9 @@ fn start_tasks(broker: &Broker) {
     }
     if shard.id().0 == 0 {
         shard.spawn(crate::shard::replicas::set_aside::follow_kept_files(broker.clone())).detach();
-        shard.spawn(crate::shard::expiries::follow_links(broker.clone())).detach();
+        let options = broker.options().clone();
+        let reading = expiries::follow_links(shard.clone(), options, broker.metadata().clone());
+        shard.spawn(reading).detach();
     }
     crate::shard::replicas::upkeep::start(broker);
 }
@@ -186,16 +188,21 @@ fn start_tasks(broker: &Broker) {
 /// What every shard does for a member of a cluster.
 fn start_shard_tasks(broker: &Broker) {
     let shard = broker.shard();
+    let groups = || broker.groups().clone();
+    let table = || broker.partition_table().clone();
     shard.spawn(leaderships::follow(broker.clone())).detach();
-    shard.spawn(failover::sweep(broker.clone())).detach();
+    let cluster = broker.cluster().clone();
+    shard.spawn(failover::sweep(shard.clone(), groups(), table(), cluster)).detach();
     shard.spawn(in_sync::follow(broker.clone())).detach();
     let limits = Rc::default();
     shard.spawn(throttle::follow(broker.clone(), Rc::clone(&limits))).detach();
     shard.spawn(reassignments::follow(broker.clone(), limits)).detach();
-    shard.spawn(pulse::watch(broker.clone())).detach();
+    let nodes = broker.nodes().clone();
+    shard.spawn(pulse::watch(shard.clone(), groups(), nodes, broker.metadata().clone())).detach();
     shard.spawn(follower_reads::run(broker.clone())).detach();
     shard.spawn(log_starts::follow(broker.clone())).detach();
-    shard.spawn(failed_reads::follow(broker.clone())).detach();
+    let wal = broker.wal().clone();
+    shard.spawn(failed_reads::follow(shard.clone(), wal, groups(), table())).detach();
     shard.spawn(refill::follow(broker.clone())).detach();
 }
 
@@ -204,7 +211,7 @@ fn start_node_tasks(broker: &Broker) {
     let shard = broker.shard();
     shard.spawn(catch_up(broker.clone())).detach();
     shard.spawn(tell_leaders(broker.clone())).detach();
-    shard.spawn(announcements::follow(broker.clone())).detach();
+    shard.spawn(announcements::follow(shard.clone(), broker.cluster().clone())).detach();
     shard.spawn(members::follow(broker.clone())).detach();
     shard.spawn(growth::follow(broker.clone())).detach();
     shard.spawn(draining::follow(broker.clone())).detach();
@@ -267,13 +274,13 @@ fn connect(broker: &Broker) {
 
 /// A log that failed cannot make anything durable any more: fail-stop. A log that was stopped in
 /// order takes no more either, and that is no failure: nobody was promised what still came.
-async fn stop_on_failure(broker: Broker) {
-    let reason = broker.groups().failure().await;
-    if broker.wal().is_stopped() && broker.wal().poisoned().is_none() {
+async fn stop_on_failure(groups: Groups, wal: Wal) {
+    let reason = groups.failure().await;
+    if wal.is_stopped() && wal.poisoned().is_none() {
         tracing::warn!("requests that arrived after the log had stopped were dropped: {reason}");
         return;
     }
-    fail_stop(&reason, broker.wal())
+    fail_stop(&reason, &wal)
 }
 
 fn fail_stop(reason: &dyn std::fmt::Display, wal: &Wal) -> ! {
@@ -292,7 +299,7 @@ pub fn stop(broker: Broker, limit: Duration) -> LocalFuture<()> {
 
 async fn stop_parts(broker: Broker, limit: Duration) {
     let started = broker.shard().now();
-    drain(&broker).await;
+    drain(broker.shard(), broker.groups(), broker.partition_table(), broker.cluster()).await;
     broker.shutdown().begin();
     // The flush comes second, because it only saves time at the next start.
     crate::backup::last_point::await_point(&broker, started + limit * 3 / 4).await;

@@ -1,40 +1,28 @@
 //! What nodes tell and ask each other beside Raft: who leads which partition, and how their disks
-//! are. `calls.rs` has the calls.
-//!
-//! ```text
-//! notice 1  leaders   list of { group u64, term u64, list of in-sync node i32 }: groups that the sender leads
-//! notice 2  health    u8: 1 if the sender's disk is full, so that it refuses records, else 0; its clock in ms u64;
-//!                     the longest record batch that it accepts, in bytes u64; u8: 1 if one of its disks is slow;
-//!                     their delay class u8 (`slow.rs`); once measured, its room u64 u64 u64 (`room.rs`)
-//! notice 3  hangs     a shard of the sender does not run: groups that rest must see for themselves who leads
-//! notice 4  offline   list of group u64: those of which the sender's replica cannot be used, all of them
-//! notice 5  draining  the sender is about to stop; repeated until it has
-//! notice 10 unplaced  see `room.rs`
-//! notice 11 stale     see `stale_names.rs`
-//! notice 12 overload  a shard of the sender may send its heartbeats late, so election timeouts are to be longer
-//! ```
-//! Numbers are little-endian. A node ignores notices and trailing fields that it does not know.
+//! are. It passes each RPC to its handler, and receives the one-way messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use metadata::{NodeId, META_GROUP};
 use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
-use wal::{FieldError, Fields, GroupId, ReplicaId};
+use wal::{GroupId, ReplicaId};
 
 use crate::shard::disks::room::{self, Room};
-use crate::shard::feature::{Call, Responder};
 use crate::shard::leaders::announcements::LEADERS;
 use crate::shard::leaders::drain::DRAINING;
 use crate::shard::leaders::failover;
-use crate::shard::leaders::hearsay::{read_leaders, Led};
 use crate::shard::leaders::pulse::{HANGS, OVERLOADED};
 use crate::shard::nodes::{stale_names, RemoteLeader};
+use crate::shard::rpc::{
+    Malformed, OneWay, OneWayId, Reader, Responder, RpcHandler, Trailing, Wire,
+};
 use crate::shard::{Broker, META_SHARD};
 
-const HEALTH: u16 = 2;
-const OFFLINE: u16 = 4;
+const HEALTH: OneWay<NodeHealth> = OneWay::new(OneWayId::Health);
+/// All groups of which the sender cannot use its replica.
+const OFFLINE: OneWay<Vec<GroupId>> = OneWay::new(OneWayId::OfflineReplicas);
 
 /// How often a node looks whether its disks or the leader of `__meta` have changed.
 const TELL_INTERVAL: Duration = Duration::from_millis(100);
@@ -48,55 +36,105 @@ const REPEAT_PAUSE_PER_GROUP: Duration = Duration::from_millis(2);
 const OFFLINE_MAX: usize = 8_000;
 const _: () = assert!(8 * OFFLINE_MAX + 4 < replication::NOTICE_MAX_BYTES);
 
+struct NodeHealth {
+    /// Its disk is full, so it refuses records.
+    is_full: bool,
+    wall_ms: u64,
+    /// The longest record batch that it accepts.
+    batch_max_bytes: u64,
+    /// One of its disks is slow.
+    is_slow: bool,
+    /// The delay class of its disks (`slow.rs`).
+    delay: u8,
+    /// None until it is measured.
+    room: Option<Room>,
+}
+
+impl Wire for NodeHealth {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.is_full.encode(out);
+        self.wall_ms.encode(out);
+        self.batch_max_bytes.encode(out);
+        self.is_slow.encode(out);
+        self.delay.encode(out);
+        Trailing(self.room).encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(NodeHealth {
+            is_full: reader.read::<u8>()? == 1,
+            wall_ms: reader.read()?,
+            batch_max_bytes: reader.read()?,
+            is_slow: reader.read::<u8>()? == 1,
+            delay: reader.read()?,
+            room: reader.read::<Trailing<Room>>()?.0,
+        })
+    }
+}
+
 /// The broker as its peers see it; one per shard.
 pub(super) struct NodeRequests {
     pub broker: Broker,
 }
 
 impl NodeRequests {
-    fn respond(&self, call: Option<Call>, body: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn respond(&self, handler: Option<RpcHandler>, body: Bytes) -> LocalFuture<Option<Bytes>> {
         let is_here = |shard| shard == Responder::Any || self.broker.shard().id() == META_SHARD;
-        match call.filter(|call| is_here(call.shard)) {
-            Some(call) => (call.respond)(self.broker.clone(), body),
+        match handler.filter(|handler| is_here(handler.shard)) {
+            Some(handler) => (handler.respond)(self.broker.clone(), body),
             None => Box::pin(std::future::ready(None)),
         }
     }
 
-    fn note_health(&self, node: NodeId, body: &[u8]) {
-        let mut fields = Fields::new(body);
-        let health = fields.u8().and_then(|is_full| {
-            Ok((is_full == 1, fields.u64()?, fields.u64()?, fields.u8()? == 1, fields.u8()?))
-        });
-        match health {
-            Ok((is_full, wall_ms, batch_max_bytes, is_slow, delay)) => {
-                let (nodes, shard) = (self.broker.nodes(), self.broker.shard());
-                nodes.note_full(node, is_full);
-                nodes.slow_disks().note(node, is_slow, delay);
-                nodes.rooms().note(node, Room::read(&mut fields).ok());
-                nodes.note_clock(shard, node, i64::try_from(wall_ms).unwrap_or(i64::MAX));
-                nodes.batch_limits().note(node, batch_max_bytes);
-                self.broker.limit_batches();
+    /// Handles a one-way message. The caller logs the error.
+    fn receive(&self, node: NodeId, number: u16, body: &Bytes) -> Result<(), Malformed> {
+        let broker = &self.broker;
+        if let Some(led) = LEADERS.accept(number, body)? {
+            for (group, term, in_sync) in led {
+                broker.nodes().note_leader(group, RemoteLeader { node, term, in_sync });
             }
-            Err(error) => tracing::warn!("node {node} sent a malformed notice: {error}"),
+        } else if let Some(health) = HEALTH.accept(number, body)? {
+            self.note_health(node, health);
+        } else if let Some(groups) = OFFLINE.accept(number, body)? {
+            self.note_offline(node, groups);
+        } else if HANGS.accept(number, body)?.is_some() {
+            self.suspect(node);
+        } else if OVERLOADED.accept(number, body)?.is_some() {
+            broker.groups().note_overload();
+        } else if DRAINING.accept(number, body)?.is_some() {
+            broker.nodes().departures().note_draining(node, broker.shard().now());
+        } else if let Ok(Some(unplaced)) = room::UNPLACED.accept(number, body) {
+            room::note_unplaced(broker, unplaced);
+        } else if let Ok(Some(stale)) = stale_names::STALE_NAME.accept(number, body) {
+            stale_names::note(broker, stale);
         }
+        Ok(())
+    }
+
+    fn note_health(&self, node: NodeId, health: NodeHealth) {
+        let nodes = self.broker.nodes();
+        nodes.note_full(node, health.is_full);
+        nodes.slow_disks().note(node, health.is_slow, health.delay);
+        nodes.rooms().note(node, health.room);
+        nodes.note_clock(
+            self.broker.shard(),
+            node,
+            i64::try_from(health.wall_ms).unwrap_or(i64::MAX),
+        );
+        nodes.batch_limits().note(node, health.batch_max_bytes);
+        self.broker.limit_batches();
     }
 
     /// Some replicas of a node do not run, although it is up.
     fn suspect(&self, node: NodeId) {
         self.broker.groups().suspect_leaders();
-        failover::node_changed(&self.broker, node, false);
+        fail_over(&self.broker, node, false);
     }
 
     /// Another node cannot use these replicas. Their leaders, which may rest, are to know it.
-    fn note_offline(&self, node: NodeId, body: &[u8]) {
-        let groups = Fields::new(body).list(|fields| fields.u64().map(GroupId));
-        match groups {
-            Ok(groups) => {
-                if self.broker.nodes().note_offline(node, groups.into_iter().collect()) {
-                    self.suspect(node);
-                }
-            }
-            Err(error) => tracing::warn!("node {node} sent a malformed notice: {error}"),
+    fn note_offline(&self, node: NodeId, groups: Vec<GroupId>) {
+        if self.broker.nodes().note_offline(node, groups.into_iter().collect()) {
+            self.suspect(node);
         }
     }
 }
@@ -113,37 +151,20 @@ impl Handlers for NodeRequests {
     }
 
     fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
-        let restricted = self.broker.features().distrusted_call(kind);
+        let restricted = self.broker.features().distrusted_handler(kind);
         match restricted.filter(|_| self.broker.options().security.distrusts_peers()) {
-            Some(call) => self.respond(Some(call), body),
+            Some(handler) => self.respond(Some(handler), body),
             None => self.call_over_tls(from, kind, body),
         }
     }
 
     fn call_over_tls(&self, _: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
-        self.respond(self.broker.features().call(kind), body)
+        self.respond(self.broker.features().handler(kind), body)
     }
 
     fn notice(&self, node: NodeId, kind: u16, body: &Bytes) {
-        match kind {
-            LEADERS => {}
-            HEALTH => return self.note_health(node, body),
-            HANGS => return self.suspect(node),
-            OVERLOADED => return self.broker.groups().note_overload(),
-            OFFLINE => return self.note_offline(node, body),
-            DRAINING => {
-                let now = self.broker.shard().now();
-                return self.broker.nodes().departures().note_draining(node, now);
-            }
-            room::UNPLACED => return room::note_unplaced(&self.broker, body),
-            stale_names::STALE_NAME => return stale_names::note(&self.broker, body),
-            _ => return,
-        }
-        match decode_leaders(body) {
-            Ok(led) => led.into_iter().for_each(|(group, term, in_sync)| {
-                self.broker.nodes().note_leader(group, RemoteLeader { node, term, in_sync });
-            }),
-            Err(error) => tracing::warn!("node {node} sent a malformed notice: {error}"),
+        if let Err(error) = self.receive(node, kind, body) {
+            tracing::warn!("node {node} sent a malformed notice: {error}");
         }
     }
 
@@ -166,18 +187,13 @@ impl Handlers for NodeRequests {
         }
         // Groups rest only as long as the connections between their nodes last. A silent node may
         // still lead, as others see it: they do not vote for another one then.
-        failover::node_changed(&self.broker, event.node, event.change.is_dead());
+        fail_over(&self.broker, event.node, event.change.is_dead());
     }
-}
-
-fn decode_leaders(bytes: &[u8]) -> Result<Vec<Led>, FieldError> {
-    read_leaders(&mut Fields::new(bytes))
 }
 
 /// Sends this node's state to all others, for as long as the shard lives. On shard 0 only.
 pub(super) async fn tell_leaders(broker: Broker) {
     let Some(membership) = broker.nodes().membership().cloned() else { return };
-    let others = || membership.network.peers().into_iter();
     let (mut told_disks, mut told_offline) = ([false; 2], false);
     let mut repeat_at = broker.shard().now();
     let mut told_measures = (0, None);
@@ -203,14 +219,13 @@ pub(super) async fn tell_leaders(broker: Broker) {
         let measures = (nodes.slow_disks().delay_of(nodes.own()), nodes.rooms().of(nodes.own()));
         if due || disks != told_disks || measures != told_measures {
             (told_disks, told_measures) = (disks, measures);
-            let body = encode_health(&broker, disks, measures);
-            others().for_each(|node| membership.network.notify(node, HEALTH, body.clone()));
+            HEALTH.broadcast(&membership.network, &own_health(&broker, disks, measures));
         }
-        let offline = if due { offline(&broker).await } else { Vec::new() };
+        let mut offline = if due { offline(&broker).await } else { Vec::new() };
         if !offline.is_empty() || (due && told_offline) {
             told_offline = !offline.is_empty();
-            let body = encode_offline(&offline);
-            others().for_each(|node| membership.network.notify(node, OFFLINE, body.clone()));
+            offline.truncate(OFFLINE_MAX);
+            OFFLINE.broadcast(&membership.network, &offline);
         }
         if is_asked || due && now >= repeat_at {
             let led = broker.cluster().led();
@@ -221,33 +236,20 @@ pub(super) async fn tell_leaders(broker: Broker) {
     }
 }
 
-fn encode_health(
+fn own_health(
     broker: &Broker,
     [is_full, is_slow]: [bool; 2],
     (delay, room): (u8, Option<Room>),
-) -> Bytes {
-    let mut body = BytesMut::with_capacity(43);
-    body.put_u8(is_full.into());
-    body.put_u64_le(broker.shard().wall_ms().max(0) as u64);
-    body.put_u64_le(broker.own_batch_max_bytes());
-    body.put_u8(is_slow.into());
-    body.put_u8(delay);
-    room.into_iter().for_each(|room| room.write(&mut body));
-    body.freeze()
+) -> NodeHealth {
+    let wall_ms = broker.shard().wall_ms().max(0) as u64;
+    let batch_max_bytes = broker.own_batch_max_bytes();
+    NodeHealth { is_full, wall_ms, batch_max_bytes, is_slow, delay, room }
 }
 
 /// The groups of which this node's replicas cannot be used.
 async fn offline(broker: &Broker) -> Vec<GroupId> {
     let of_shard = |broker: Broker| async move { broker.partition_table().offline() };
     broker.call_all(of_shard).await.into_iter().flat_map(BTreeMap::into_keys).collect()
-}
-
-fn encode_offline(groups: &[GroupId]) -> Bytes {
-    let groups = &groups[..groups.len().min(OFFLINE_MAX)];
-    let mut body = BytesMut::with_capacity(4 + 8 * groups.len());
-    body.put_u32_le(groups.len() as u32);
-    groups.iter().for_each(|group| body.put_u64_le(group.0));
-    body.freeze()
 }
 
 /// Has every shard of this node know who leads `__meta`.
@@ -269,12 +271,22 @@ async fn note_metadata_leader(broker: &Broker) {
     broker.call_all(note).await;
 }
 
+fn fail_over(broker: &Broker, node: NodeId, is_down: bool) {
+    failover::node_changed(
+        broker.shard(),
+        broker.groups(),
+        broker.partition_table(),
+        broker.cluster(),
+        node,
+        is_down,
+    );
+}
+
 #[cfg(test)]
 mod tests {
     use wal::Term;
 
     use super::*;
-    use crate::shard::leaders::hearsay::encode_leaders;
 
     #[test]
     fn leaders_are_read_back() {
@@ -282,7 +294,38 @@ mod tests {
             (GroupId(1), Term(9), vec![NodeId(0), NodeId(7)]),
             (GroupId(u64::MAX), Term(7), vec![]),
         ];
-        assert_eq!(decode_leaders(&encode_leaders(&led)), Ok(led.clone()));
-        assert!(decode_leaders(&encode_leaders(&led)[..20]).is_err());
+        assert_eq!(LEADERS.accept(1, &led.to_bytes()), Ok(Some(led.clone())));
+        assert!(LEADERS.accept(1, &led.to_bytes().slice(..20)).is_err());
+    }
+
+    #[test]
+    fn one_way_messages_keep_their_numbers_and_bytes() {
+        LEADERS.assert_bytes(
+            1,
+            &vec![(GroupId(7), Term(3), vec![NodeId(2)])],
+            "01000000 0700000000000000 0300000000000000 01000000 02000000",
+        );
+        let mut health = NodeHealth {
+            is_full: true,
+            wall_ms: 5,
+            batch_max_bytes: 6,
+            is_slow: false,
+            delay: 3,
+            room: None,
+        };
+        HEALTH.assert_bytes(2, &health, "01 0500000000000000 0600000000000000 00 03");
+        health.room = Some(Room { spare_bytes: 9, least_spare_bytes: 8, held_bytes: 7 });
+        HEALTH.assert_bytes(
+            2,
+            &health,
+            "01 0500000000000000 0600000000000000 00 03 0900000000000000 \
+             0800000000000000 0700000000000000",
+        );
+        HANGS.assert_bytes(3, &(), "");
+        OFFLINE.assert_bytes(4, &vec![GroupId(7)], "01000000 0700000000000000");
+        DRAINING.assert_bytes(5, &(), "");
+        room::UNPLACED.assert_bytes(10, &NodeId(2), "02000000");
+        stale_names::STALE_NAME.assert_bytes(11, &NodeId(2), "02000000");
+        OVERLOADED.assert_bytes(12, &(), "");
     }
 }

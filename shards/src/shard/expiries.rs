@@ -3,13 +3,16 @@
 //! A link reads its files again whenever its source refuses it. So what counts is the files as they are
 //! now, and shard 0 reads them itself. Any shard may ask.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rt::Shard;
 use security::tls::Expiry;
 use security::Reloadable;
 
-use super::Broker;
+use super::metadata_cache::MetadataCache;
+use crate::config::Options;
 
 /// As often as the files of the ports are reloaded.
 const READ_EVERY: Duration = Duration::from_secs(60);
@@ -23,23 +26,23 @@ pub(crate) type Named = (String, Arc<[Expiry]>);
 struct OfLinks(Reloadable<Vec<Named>>);
 
 impl OfLinks {
-    fn of(broker: &Broker) -> OfLinks {
-        broker.shard().common(|| OfLinks(Reloadable::new(Vec::new())))
+    fn of(shard: &Shard) -> OfLinks {
+        shard.common(|| OfLinks(Reloadable::new(Vec::new())))
     }
 }
 
-pub(crate) fn of_node(broker: &Broker) -> Vec<Named> {
-    let ports = broker.options().security.tls_ports();
+pub(crate) fn of_node(shard: &Shard, options: &Options) -> Vec<Named> {
+    let ports = options.security.tls_ports();
     let ports = ports.into_iter().map(|(name, it)| (name.to_owned(), it.expiries()));
-    ports.chain(OfLinks::of(broker).0.current()).collect()
+    ports.chain(OfLinks::of(shard).0.current()).collect()
 }
 
-pub(crate) async fn follow_links(broker: Broker) {
-    let Some(sources) = broker.options().link_sources.clone() else { return };
-    let (shard, mut known, mut due) = (broker.shard(), Vec::new(), rt::Instant::ZERO);
+pub(crate) async fn follow_links(shard: Shard, options: Arc<Options>, metadata: Rc<MetadataCache>) {
+    let Some(sources) = options.link_sources.clone() else { return };
+    let mut known = Vec::new();
+    let mut due = rt::Instant::ZERO;
     loop {
-        let names =
-            broker.metadata().with_image(|it| Vec::from_iter(it.links().by_name.keys().cloned()));
+        let names = metadata.with_image(|it| Vec::from_iter(it.links().by_name.keys().cloned()));
         if names != known || !names.is_empty() && due <= shard.now() {
             (known, due) = (names.clone(), shard.now() + READ_EVERY);
             let sources = sources.clone();
@@ -51,7 +54,7 @@ pub(crate) async fn follow_links(broker: Broker) {
                     .filter_map(|it| Some((format!("link:{it}"), trust(it)?.expiries())))
                     .collect()
             };
-            OfLinks::of(&broker).0.replace(shard.blocking(read).await.unwrap_or_default());
+            OfLinks::of(&shard).0.replace(shard.blocking(read).await.unwrap_or_default());
         }
         shard.sleep(LOOK_EVERY).await;
     }

@@ -207,7 +207,7 @@ impl Caller {
         };
         network.stats.denials.update(|count| count + 1);
         let (kept, claimed) = (activity::shortened(name), self.context.groups().clone());
-        activity::note(&self.broker, &self.context, |row, last_ms| {
+        activity::note(self.broker.shard(), &self.context, |row, last_ms| {
             row.note_denial(Denied {
                 operation,
                 resource,

@@ -1,18 +1,14 @@
 //! One node's part of a diagnosis: the questions that it is asked in turn, and its responses. On shard 0.
-//!
-//! ```text
-//! call 0x8016  request: a Question as JSON; response: a Part as JSON
-//! ```
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::access::Resource;
 use metadata::GroupId;
+use rt::Yielder;
 use serde::{Deserialize, Serialize};
 
 use super::commands::entity_flags;
@@ -21,16 +17,17 @@ use crate::api::authorization::review;
 use crate::metrics::activity::{self, shortened, Fetched, GroupUse, Names, Rejected, Row};
 use crate::shard::audit::access::quota_key;
 use crate::shard::coordination::leader_calls::home_of;
-use crate::shard::nodes::json_calls;
-use crate::shard::pace::Pace;
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
 
-pub(crate) const DIAGNOSIS: u16 = 0x8016;
+pub(crate) const DIAGNOSIS: Rpc<Question, Part> = Rpc::json(RpcId::Diagnosis);
+/// The same RPC as a distrusted sender gets it, whose request is not even read.
+pub(crate) const REFUSED_DIAGNOSIS: Rpc<(), Refusal> = Rpc::binary(DIAGNOSIS.id);
 /// In one diagnosis.
 pub(super) const CLIENTS_MAX: usize = 100;
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum Question {
+pub(crate) enum Question {
     /// The clients that match, and the group.
     Find(Subject),
     Read(Vec<Names>),
@@ -43,7 +40,7 @@ pub(super) enum Question {
 /// Each question fills its own fields.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Part {
+pub(crate) struct Part {
     /// The caller's connection is not trusted.
     pub is_refused: bool,
     pub since_ms: i64,
@@ -61,7 +58,7 @@ pub(super) struct Part {
 
 /// Those in trouble come first, and then the newest.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Found {
+pub(crate) struct Found {
     pub is_calm: bool,
     pub last_ms: Reverse<i64>,
     pub names: Names,
@@ -70,7 +67,7 @@ pub(super) struct Found {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Group {
+pub(crate) struct Group {
     pub state: GroupState,
     /// The Raft groups of the partitions in which it has offsets.
     pub partitions: Vec<u64>,
@@ -78,7 +75,7 @@ pub(super) struct Group {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     pub names: Names,
     pub denials: Vec<Reviewed>,
     pub has_dropped_denials: bool,
@@ -92,7 +89,7 @@ pub(super) struct Report {
 
 /// The operation and the resource have the codes of Kafka's protocol.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Reviewed {
+pub(crate) struct Reviewed {
     pub operation: i8,
     pub resource: i8,
     pub name: String,
@@ -104,7 +101,7 @@ pub(super) struct Reviewed {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Delayed {
+pub(crate) struct Delayed {
     pub quota: String,
     pub entity: String,
     pub limit: f64,
@@ -113,7 +110,7 @@ pub(super) struct Delayed {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Held {
+pub(crate) struct Held {
     pub raft_group: u64,
     pub producer_id: i64,
     pub first_offset: i64,
@@ -122,28 +119,36 @@ pub(super) struct Held {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Owner {
+pub(crate) struct Owner {
     pub producer_id: i64,
     pub transactional_id: String,
     pub age_ms: i64,
     pub timeout_ms: i32,
 }
 
-pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
-    let handle = async |question| {
-        Some(match question {
-            Question::Find(subject) => find(broker, subject).await,
-            Question::Read(clients) => read(broker, clients).await,
-            Question::Partitions(groups) => partitions(broker, groups.into()).await,
-            Question::Producers(producers) => owners(broker, Arc::new(producers)).await,
-        })
-    };
-    json_calls::respond(body, handle).await
+pub(crate) async fn respond(broker: &Broker, question: Question) -> Part {
+    match question {
+        Question::Find(subject) => find(broker, subject).await,
+        Question::Read(clients) => read(broker, clients).await,
+        Question::Partitions(groups) => partitions(broker, groups.into()).await,
+        Question::Producers(producers) => owners(broker, Arc::new(producers)).await,
+    }
 }
 
 /// For a plaintext connection, whose other end may be no node at all.
-pub(crate) fn refusal() -> Option<Bytes> {
-    Some(serde_json::to_vec(&Part { is_refused: true, ..Part::default() }).ok()?.into())
+pub(crate) struct Refusal;
+
+/// The sender reads it as a [`Part`].
+impl Wire for Refusal {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let part = Part { is_refused: true, ..Part::default() };
+        serde_json::to_writer(out, &part).expect("an empty part is valid JSON");
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let part: Part = serde_json::from_slice(&reader.rest()).map_err(|_| Malformed::Value)?;
+        part.is_refused.then_some(Refusal).ok_or(Malformed::Value)
+    }
 }
 
 async fn find(broker: &Broker, subject: Subject) -> Part {
@@ -157,7 +162,7 @@ async fn find(broker: &Broker, subject: Subject) -> Part {
         let is_calm = row.denials.is_empty() && row.throttles.is_empty();
         Some(Found { is_calm, last_ms: Reverse(row.last_ms), names: names.clone(), belongs })
     };
-    let mut part = activity::with_table(broker, |table| {
+    let mut part = activity::with_table(broker.shard(), |table| {
         table.expire(broker.shard().wall_ms());
         Part {
             since_ms: table.since_ms,
@@ -208,11 +213,12 @@ async fn coordinated(broker: &Broker, id: String) -> Option<Option<Group>> {
 }
 
 async fn read(broker: &Broker, clients: Vec<Names>) -> Part {
-    let (mut rows, mut pace) = (Vec::new(), Pace::on(broker.shard()));
+    let mut rows = Vec::new();
+    let mut yielder = Yielder::in_background(broker.shard());
     for names in clients.into_iter().take(CLIENTS_MAX) {
-        let row = activity::with_table(broker, |table| table.rows().get(&names).cloned());
+        let row = activity::with_table(broker.shard(), |table| table.rows().get(&names).cloned());
         rows.extend(row.map(|row| report(broker, names, row)));
-        pace.steps(activity::DENIALS_MAX).await;
+        yielder.steps(activity::DENIALS_MAX).await;
     }
     Part { rows, ..Part::default() }
 }
@@ -247,11 +253,12 @@ async fn partitions(broker: &Broker, groups: Arc<[u64]>) -> Part {
     let of_shard = move |broker: Broker| {
         let groups = groups.clone();
         async move {
-            let (mut led, mut pace) = (Vec::new(), Pace::on(broker.shard()));
+            let mut led = Vec::new();
+            let mut yielder = Yielder::in_background(broker.shard());
             for group in groups.iter().map(|it| GroupId(*it)) {
                 let partition = broker.partition(group).filter(|it| it.borrow().is_leader());
                 led.extend(partition.map(|it| held(group, &it.borrow())));
-                pace.step().await;
+                yielder.step().await;
             }
             led
         }

@@ -11,12 +11,14 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, ResponseKind, TopicName};
 use net::{Answer, ErrorCode, Request};
+use rt::Shard;
 use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::partition::control::Control;
 use crate::partition::write_caching::commit_cached_writes;
 use crate::partition::Outcome;
+use crate::shard::partition_table::PartitionTable;
 use crate::shard::Broker;
 
 /// "Up to the high watermark".
@@ -66,7 +68,10 @@ async fn delete(broker: Broker, asks: Vec<Ask<(i64, u64)>>) -> Vec<(usize, Delet
     // write-ahead log.
     let started = asks.into_iter().map(|ask| {
         let (offset, timeout_ms) = ask.what;
-        (ask.slot, delete_one(broker.clone(), ask.group, offset, timeout_ms))
+        (
+            ask.slot,
+            delete_one(broker.shard(), broker.partition_table(), ask.group, offset, timeout_ms),
+        )
     });
     let (slots, deletions): (Vec<_>, Vec<_>) = started.unzip();
     let found = rt::join_all(deletions).await;
@@ -74,15 +79,17 @@ async fn delete(broker: Broker, asks: Vec<Ask<(i64, u64)>>) -> Vec<(usize, Delet
 }
 
 async fn delete_one(
-    broker: Broker,
+    shard: &Shard,
+    table: &PartitionTable,
     group: GroupId,
     offset: i64,
     timeout_ms: u64,
 ) -> DeletionAnswer {
-    let Some(partition) = broker.partition(group) else {
-        return (broker.partition_table().absent(group), -1);
+    let partition = match table.find(group) {
+        Ok(partition) => partition,
+        Err(error) => return (error, -1),
     };
-    if !commit_cached_writes(broker.shard(), &partition).await {
+    if !commit_cached_writes(shard, &partition).await {
         return (ErrorCode::RequestTimedOut, -1);
     }
     let wait = {
@@ -110,7 +117,7 @@ async fn delete_one(
         }
     };
     let limit = Duration::from_millis(timeout_ms);
-    match broker.shard().timeout(limit, wait).await {
+    match shard.timeout(limit, wait).await {
         Ok(Outcome::Done) => (ErrorCode::None, partition.borrow().log_start()),
         Ok(Outcome::LeadershipLost) => (ErrorCode::NotLeaderOrFollower, -1),
         Ok(Outcome::MajorityLost) => (ErrorCode::NotEnoughReplicasAfterAppend, -1),

@@ -16,6 +16,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::access::Rate;
+use net::clients::Sampled;
 use net::phases::{Phase, Stopwatch, Timed};
 use net::wire::{
     encode_fetch, AbortedTransaction, EpochEnd, FetchAnswer, FetchPartition, FetchTopic,
@@ -32,6 +33,7 @@ use crate::api::records::current_leaders::{
 use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
 use crate::fetch::FetchedPartition;
 use crate::shard::health::{Failures, Operation};
+use crate::shard::stats::Stats;
 use crate::shard::Broker;
 use reading::{read_until_enough, Limits};
 pub(crate) use slots::locate;
@@ -51,7 +53,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     let replica = if version >= 15 { body.replica_state.replica_id } else { body.replica_id };
     let stranger = !CONSUMER_IDS.contains(&replica.0);
     if !(0..=1).contains(&body.isolation_level) {
-        return refuse(&broker, &request, ErrorCode::InvalidRequest);
+        return refuse(broker.stats(), &request, ErrorCode::InvalidRequest);
     }
     let by_id = version >= TOPIC_IDS_SINCE;
     let now = broker.shard().now();
@@ -59,10 +61,19 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     let plan = broker.sessions().borrow_mut().begin(session_request(&body, by_id), now, random);
     let mut plan = match plan {
         Ok(plan) => plan,
-        Err(refused) => return refuse(&broker, &request, refused.0),
+        Err(refused) => return refuse(broker.stats(), &request, refused.0),
     };
     let read_committed = body.isolation_level == 1;
-    samples::note_fetch(&broker, &request.context, &plan, read_committed, now);
+    if request.context.takes_sample(Sampled::Fetch, now) {
+        samples::note_fetch(
+            broker.shard(),
+            broker.metadata(),
+            &broker.sessions().borrow(),
+            &request.context,
+            &plan,
+            read_committed,
+        );
+    }
     let quota = quotas::Quota::of(&broker, &request, Rate::Fetch);
     if let Some(throttle_time_ms @ 1..) = quota.as_ref().map(|it| it.charge(&request.context, 0)) {
         // An empty answer cannot begin a session.
@@ -82,15 +93,9 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     if let Some(end) = session_end {
         limits.max_wait = limits.max_wait.min(end.saturating_since(now));
     }
-    let consumer = Consumer {
-        caller: Caller::of(&broker, &request),
-        rack: &body.rack_id,
-        read_committed,
-        knows_followers: version >= FOLLOWERS_SINCE,
-        is_replica: stranger,
-    };
+    let consumer = consumer(&broker, &request, &body, stranger);
     let mut stopwatch = Stopwatch::since(broker.network().phases.sample(Timed::Fetch, now));
-    let mut slots = Slots::new(&broker, consumer, &mut plan, now);
+    let mut slots = Slots::new(broker.sessions(), broker.cluster(), consumer, &mut plan, now);
     // Reserves the memory until this handler returns the answer; from then on the connection
     // accounts for it.
     let Some(_held) = read_until_enough(&broker, &mut slots, &limits, &mut stopwatch).await else {
@@ -102,7 +107,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     let slots = slots.finish();
     let until = broker.shard().now() + SUCCESSOR_WAIT_MAX;
     while !stranger
-        && slots.iter().any(|slot| awaits_successor(&broker, slot.found.error, slot.group))
+        && slots.iter().any(|slot| awaits_successor(broker.cluster(), slot.found.error, slot.group))
         && broker.shard().now() < until
     {
         broker.shard().sleep(SUCCESSOR_INTERVAL).await;
@@ -112,9 +117,26 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     answer(&broker, &request, &plan, slots, read_committed)
 }
 
+fn consumer<'a>(
+    broker: &Broker,
+    request: &Request,
+    body: &'a FetchRequest,
+    is_replica: bool,
+) -> Consumer<'a> {
+    let is_other =
+        |rack: &&str| !rack.is_empty() && broker.options().settings.rack() != Some(*rack);
+    Consumer {
+        caller: Caller::of(broker, request),
+        other_rack: Some(body.rack_id.as_str()).filter(is_other),
+        read_committed: body.isolation_level == 1,
+        knows_followers: request.version >= FOLLOWERS_SINCE,
+        is_replica,
+    }
+}
+
 /// An answer with a top-level error and without topics.
-fn refuse(broker: &Broker, request: &Request, error: ErrorCode) -> Answer {
-    broker.stats().count_error(&request.context, ApiKey::Fetch, error.code());
+fn refuse(stats: &Stats, request: &Request, error: ErrorCode) -> Answer {
+    stats.count_error(&request.context, ApiKey::Fetch, error.code());
     let answer = FetchAnswer { error, ..empty(0) };
     Answer::Encoded(encode_fetch(answer, request.version))
 }
@@ -140,7 +162,7 @@ fn answer(
 ) -> Answer {
     let mut answer = empty(plan.session_id);
     let mut bytes = 0;
-    let mut leaders = CurrentLeaders::new(broker, &request.context);
+    let mut leaders = CurrentLeaders::new(broker.cluster(), broker.options(), &request.context);
     for Slot { topic, partition, group, found, .. } in slots {
         let told = LastAnswer { high_watermark: found.high_watermark, log_start: found.log_start };
         let has_news = !found.records.is_empty() || found.ends_wait() || !found.error.is_none();

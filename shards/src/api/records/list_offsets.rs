@@ -17,10 +17,11 @@ use net::{Answer, ErrorCode, Request};
 use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
-use crate::api::steps::Steps;
+use crate::api::steps;
 use crate::fetch::epoch_error;
 use crate::partition::write_caching::commit_cached_writes;
 use crate::shard::leaders::confirmation::{confirm, GROUPS_MAX};
+use crate::shard::partition_table::PartitionTable;
 use crate::shard::replicas::time_search::{search, MAX_TIMESTAMP};
 use crate::shard::Broker;
 
@@ -76,9 +77,9 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: ListOffsetsRe
     let image = broker.image();
     let duplicates = duplicates(&body);
     let mut scatter = Scatter::default();
-    let mut steps = Steps::default();
+    let mut yielder = steps::yielder(broker.shard());
     for topic in &body.topics {
-        steps.take(&broker, topic.partitions.len()).await;
+        yielder.steps(topic.partitions.len()).await;
         let known = image.topic(&topic.name.0);
         for partition in &topic.partitions {
             let key = (topic.name.0.as_str(), partition.partition_index);
@@ -151,13 +152,13 @@ fn answer(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetAnswer>) -> 
 /// Runs on the shard that owns the partitions.
 async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, OffsetAnswer)> {
     let mut all = Vec::with_capacity(asks.len());
-    let mut steps = Steps::default();
+    let mut yielder = steps::yielder(broker.shard());
     for some in asks.chunks(GROUPS_MAX) {
         let doubtful = doubtful(&broker, some).await;
         for ask in some {
-            steps.take(&broker, 1).await;
+            yielder.step().await;
             let found = match doubtful.contains(&ask.group) {
-                false => look_up_one(&broker, ask.group, &ask.what).await,
+                false => look_up_one(broker.partition_table(), ask.group, &ask.what).await,
                 true => OffsetAnswer::failed(ErrorCode::OffsetNotAvailable),
             };
             all.push((ask.slot, found));
@@ -181,9 +182,10 @@ async fn doubtful(broker: &Broker, asks: &[Ask<OffsetQuery>]) -> BTreeSet<GroupI
     groups.iter().zip(outcomes).filter(|(_, it)| *it != (true, true)).map(|(it, _)| *it).collect()
 }
 
-async fn look_up_one(broker: &Broker, group: GroupId, ask: &OffsetQuery) -> OffsetAnswer {
-    let Some(partition) = broker.partition(group) else {
-        return OffsetAnswer::failed(broker.partition_table().absent(group));
+async fn look_up_one(table: &PartitionTable, group: GroupId, ask: &OffsetQuery) -> OffsetAnswer {
+    let partition = match table.find(group) {
+        Ok(partition) => partition,
+        Err(error) => return OffsetAnswer::failed(error),
     };
     let (log, end, epoch) = {
         let partition = partition.borrow();

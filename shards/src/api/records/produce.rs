@@ -22,7 +22,7 @@ mod patience;
 mod queue;
 mod schemas;
 
-use std::future::poll_fn;
+use std::future::{poll_fn, Future};
 use std::sync::atomic::AtomicBool;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,11 +34,14 @@ use net::produce::Reply;
 use net::retry_order::Sent;
 use net::wire::{Leader, ProducePartition, RefusedRecord};
 use net::{Answer, ErrorCode, LocalFuture, Request};
+use wal::GroupId;
 
+use self::append::{conclude, Appender, Started};
 pub(crate) use self::queue::Queue;
+use crate::api::scatter::Ask;
 use crate::partition::backlog::stalls::Acks;
 use crate::partition::validation::Refused;
-use crate::shard::coordination::admission::Claim;
+use crate::shard::coordination::admission::{self, Claim};
 use crate::shard::Broker;
 
 /// From this version on, clients do not send AddPartitionsToTxn.
@@ -164,4 +167,48 @@ pub(crate) fn handle(
             Reply::Close { reason } => Answer::Close { reason },
         }
     })
+}
+
+/// Handles the batches that another shard has sent. First it appends all of them in order, then it waits.
+fn append_all(
+    broker: Broker,
+    asks: Vec<Ask<PartitionRequest>>,
+) -> impl Future<Output = Vec<(usize, PartitionAnswer)>> {
+    let at = broker.shard().now();
+    let started: Vec<_> = asks
+        .iter()
+        .map(|ask| (ask.slot, ask.group, start(&broker, ask.group, &ask.what)))
+        .collect();
+    async move {
+        let appender = appender(&broker);
+        let mut all = Vec::with_capacity(started.len());
+        for (slot, group, started) in started {
+            all.push((slot, conclude(&appender, group, started, at).await));
+        }
+        all
+    }
+}
+
+/// Starts an append on this shard. Only the admission of a transactional batch needs other shards and nodes.
+fn start(
+    broker: &Broker,
+    group: GroupId,
+    request: &PartitionRequest,
+) -> Result<Started, PartitionAnswer> {
+    append::start(&appender(broker), group, request, |partition, claim, batch| {
+        admission::append(broker, partition, claim, batch)
+    })
+}
+
+fn appender(broker: &Broker) -> Appender<'_> {
+    Appender {
+        shard: broker.shard(),
+        table: broker.partition_table(),
+        backlog: broker.backlog(),
+        groups: broker.groups(),
+        metadata: broker.metadata(),
+        stats: broker.stats(),
+        phases: &broker.network().phases,
+        acknowledge: broker.options().acknowledge,
+    }
 }

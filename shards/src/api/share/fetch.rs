@@ -353,8 +353,11 @@ impl Handler<'_> {
 
     fn finish(self) -> Answer {
         let Handler { broker, request, mut response, .. } = self;
-        let (image, mut leaders, mut bytes) =
-            (broker.image(), CurrentLeaders::new(broker, &request.context), 0);
+        let (image, mut leaders, mut bytes) = (
+            broker.image(),
+            CurrentLeaders::new(broker.cluster(), broker.options(), &request.context),
+            0,
+        );
         response.error.iter().for_each(|(code, _)| {
             broker.stats().count_error(&request.context, request.api_key, code.code())
         });

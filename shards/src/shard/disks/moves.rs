@@ -4,31 +4,42 @@
 //! several data directories.
 
 use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use log::CopyLimits;
+use rt::Shard;
 
 use crate::config::broker::directory_move_bytes_per_s;
-use crate::shard::partition_table::SLOW_WALK;
-use crate::shard::Broker;
+use crate::config::Options;
+use crate::shard::metadata_cache::MetadataCache;
+use crate::shard::partition_table::{PartitionTable, SLOW_WALK};
+use crate::shard::shutdown::Shutdown;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the shard lives.
-pub(crate) async fn follow(broker: Broker) {
-    let (options, known) = (broker.options(), Cell::new((u64::MAX, 0)));
+pub(crate) async fn follow(
+    shard: Shard,
+    options: Arc<Options>,
+    metadata: Rc<MetadataCache>,
+    table: PartitionTable,
+    shutdown: Rc<Shutdown>,
+) {
+    let known = Cell::new((u64::MAX, 0));
     let limits = || {
-        broker.metadata().with_image(|image| {
+        metadata.with_image(|image| {
             if known.get().0 != image.version() {
                 known.set((image.version(), directory_move_bytes_per_s(&options.settings, image)));
             }
         });
         CopyLimits { bytes_per_s: known.get().1, free_bytes_min: options.disk_reserve_bytes }
     };
-    while !broker.shutdown().has_begun() {
-        broker.shard().sleep(INTERVAL).await;
-        for partition in broker.partition_table().walk(SLOW_WALK, Some).await {
-            broker.shard().yield_now().await;
+    while !shutdown.has_begun() {
+        shard.sleep(INTERVAL).await;
+        for partition in table.walk(SLOW_WALK, Some).await {
+            shard.yield_now().await;
             let log = partition.borrow().log().clone();
             let moved = log.run_move(&limits).await;
             let partition = partition.borrow();

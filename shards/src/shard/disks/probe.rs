@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use rt::{Dir, File, FileOptions, Shard, BLOCK_BYTES};
 
-use crate::shard::{disk_failure, Broker};
+use crate::shard::disk_failure;
+use crate::shard::nodes::Nodes;
 
 /// Each probe flushes the disk's cache. With more, a stop would rely on a hanging disk for longer.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -19,14 +20,14 @@ const ABSENT: &str = "absent";
 const FILE: &str = "disk-probe.tmp";
 
 /// Runs for as long as the shard lives.
-pub(crate) async fn follow(broker: Broker, directory: Dir) {
-    let (shard, mut file) = (broker.shard(), None);
+pub(crate) async fn follow(shard: Shard, nodes: Nodes, directory: Dir) {
+    let mut file = None;
     loop {
         // This waits for a frozen file system on a thread of that disk.
         let _ = directory.rename(ABSENT, ABSENT).await;
-        let written = write(shard, &directory, &mut file).await;
+        let written = write(&shard, &directory, &mut file).await;
         let has_failed = written.as_ref().is_err_and(disk_failure::is_of_device);
-        let is_news = broker.nodes().slow_disks().note_failing(directory.path(), has_failed);
+        let is_news = nodes.slow_disks().note_failing(directory.path(), has_failed);
         if let Err(error) = written {
             if has_failed && is_news {
                 tracing::error!("a disk rejects writes: {error}; `dmesg` shows the reason");

@@ -235,7 +235,7 @@ impl Findings {
             let text = format!("a TLS certificate of node {own} has expired");
             self.report(broker, Kind::CertificateExpired, text);
         }
-        let loaded = crate::shard::expiries::of_node(broker);
+        let loaded = crate::shard::expiries::of_node(broker.shard(), broker.options());
         let all = loaded.iter().flat_map(|(_, it)| it.iter());
         let due = Vec::from_iter(all.filter(|it| it.is_due(now_s)));
         // One of each sort, so that an old authority hides no certificate. The metrics have all.

@@ -4,16 +4,18 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
-use rt::Notify;
+use rt::{Notify, Shard};
 use wal::GroupId;
 
-use super::hearsay::encode_leaders;
-use crate::shard::Broker;
+use super::hearsay::Led;
+use crate::shard::cluster_view::ClusterView;
+use crate::shard::rpc::{OneWay, OneWayId};
 
-/// The kind of the notice. `node_requests.rs` lists all of them.
-pub(crate) const LEADERS: u16 = 1;
+/// Groups that the sender leads.
+pub(crate) const LEADERS: OneWay<Vec<Led>> = OneWay::new(OneWayId::Leaders);
 /// Groups in one notice: with all the replicas that there can be, it is not too long.
 const LEADERS_MAX: usize = 900;
 const _: () = assert!(LEADERS_MAX * (20 + 4 * raft::REPLICAS_MAX) < replication::NOTICE_MAX_BYTES);
@@ -34,28 +36,23 @@ impl Announcements {
 }
 
 /// Runs for as long as the shard lives.
-pub(crate) async fn follow(broker: Broker) {
-    let Some(network) = broker.nodes().network() else { return };
-    let Announcements { due, added } = broker.nodes().announcements();
+pub(crate) async fn follow(shard: Shard, cluster: Rc<ClusterView>) {
+    let Some(network) = cluster.nodes.network() else { return };
+    let Announcements { due, added } = cluster.nodes.announcements();
     loop {
         let groups = std::iter::from_fn(|| due.borrow_mut().pop_first()).take(LEADERS_MAX);
         let in_sync =
-            |group| broker.metadata().with_image(|image| broker.nodes().in_sync(image, group));
-        let led =
-            Vec::from_iter(groups.filter_map(|group| {
-                Some((group, broker.cluster().led_in(group)?, in_sync(group)))
-            }));
+            |group| cluster.metadata.with_image(|image| cluster.nodes.in_sync(image, group));
+        let led = Vec::from_iter(
+            groups.filter_map(|group| Some((group, cluster.led_in(group)?, in_sync(group)))),
+        );
         if !led.is_empty() {
-            let body = encode_leaders(&led);
-            network
-                .peers()
-                .into_iter()
-                .for_each(|node| network.notify(node, LEADERS, body.clone()));
+            LEADERS.broadcast(network, &led);
         }
         let is_done = due.borrow().is_empty();
         match is_done {
             true => added.notified().await,
-            false => broker.shard().sleep(PAUSE).await,
+            false => shard.sleep(PAUSE).await,
         }
     }
 }

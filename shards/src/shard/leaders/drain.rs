@@ -7,14 +7,20 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use raft::Groups;
 use replication::Network;
+use rt::Shard;
 
 use super::hand_over::{hand_over, transfer_all};
+use crate::shard::cluster_view::ClusterView;
 use crate::shard::nodes::departures::STOPPED_LISTED_FOR;
-use crate::shard::{Broker, META_SHARD};
+use crate::shard::nodes::Nodes;
+use crate::shard::partition_table::PartitionTable;
+use crate::shard::rpc::{OneWay, OneWayId};
+use crate::shard::META_SHARD;
 
-pub(crate) const DRAINING: u16 = 5;
+/// The sender is about to stop. It repeats this until it has.
+pub(crate) const DRAINING: OneWay<()> = OneWay::new(OneWayId::Draining);
 
 /// The last Metadata responses that list this node have a second to arrive.
 const DRAIN_TIME: Duration = STOPPED_LISTED_FOR.saturating_add(Duration::from_secs(1));
@@ -23,37 +29,38 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Transfers the leaderships, and returns when the connections of clients may be closed. It does not wait if clients have
 /// no other node to go to.
-pub(crate) async fn drain(broker: &Broker) {
-    let Some(network) = broker.nodes().network() else { return };
-    let shard = broker.shard();
-    hand_over(broker).await;
+pub(crate) async fn drain(
+    shard: &Shard,
+    groups: &Groups,
+    table: &PartitionTable,
+    cluster: &ClusterView,
+) {
+    let Some(network) = cluster.nodes.network() else { return };
+    hand_over(shard, groups, table, cluster).await;
     // Otherwise Metadata would show no leader for a moment.
     let successors = async {
-        while broker.nodes().last_leaders().awaits_any_successor(shard.now()) {
+        while cluster.nodes.last_leaders().awaits_any_successor(shard.now()) {
             shard.sleep(INTERVAL / 10).await;
         }
     };
     let _ = shard.timeout(STOPPED_LISTED_FOR, successors).await;
-    shard.spawn(announce(broker.clone(), network.clone())).detach();
-    let stays = |node| network.is_up(node) && !broker.cluster().is_draining(node);
+    shard.spawn(announce(shard.clone(), cluster.nodes.clone(), network.clone())).detach();
+    let stays = |node| network.is_up(node) && !cluster.is_draining(node);
     let end = shard.now() + DRAIN_TIME;
     while shard.now() < end && network.peers().into_iter().any(stays) {
         // This node may have won an election since.
-        let _ = shard.timeout_at(end, transfer_all(broker)).await;
+        let _ = shard.timeout_at(end, transfer_all(shard, groups, table, cluster)).await;
         shard.sleep(INTERVAL).await;
     }
 }
 
 /// Runs until the shard ends, because the other nodes still reach this one while it flushes.
-async fn announce(broker: Broker, network: Network) {
+async fn announce(shard: Shard, nodes: Nodes, network: Network) {
     loop {
-        broker.nodes().departures().note_draining(broker.node_id(), broker.shard().now());
-        if broker.shard().id() == META_SHARD {
-            network
-                .peers()
-                .into_iter()
-                .for_each(|node| network.notify(node, DRAINING, Bytes::new()));
+        nodes.departures().note_draining(nodes.own(), shard.now());
+        if shard.id() == META_SHARD {
+            DRAINING.broadcast(&network, &());
         }
-        broker.shard().sleep(INTERVAL).await;
+        shard.sleep(INTERVAL).await;
     }
 }

@@ -5,15 +5,19 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::{Image, NodeId, META_GROUP};
-use rt::Notify;
+use raft::Groups;
+use rt::{Notify, Shard};
 use wal::{GroupId, ReplicaId};
 
 use super::leaderships::campaign_ticks;
 use crate::config::leader_racks::LeaderRacks;
-use crate::shard::{Broker, META_SHARD};
+use crate::shard::cluster_view::ClusterView;
+use crate::shard::partition_table::PartitionTable;
+use crate::shard::META_SHARD;
 
 /// After this time the other nodes know too that a process has ended, and vote for another leader. Distant ones
 /// learn it later, and are asked again.
@@ -37,52 +41,65 @@ pub(crate) struct Sweep {
 }
 
 /// Whatever a node has promised to resting groups is void. If it `is_down`, its leaders are replaced.
-pub(crate) fn node_changed(broker: &Broker, node: NodeId, is_down: bool) {
-    let image = broker.image();
-    let mut groups = match broker.partition_table().count() {
-        ..=GROUPS_AT_ONCE => broker.partition_table().groups(),
+pub(crate) fn node_changed(
+    shard: &Shard,
+    groups: &Groups,
+    table: &PartitionTable,
+    cluster: &ClusterView,
+    node: NodeId,
+    is_down: bool,
+) {
+    let image = cluster.metadata.image();
+    let mut visited = match table.count() {
+        ..=GROUPS_AT_ONCE => table.groups(),
         _ => {
-            let sweep = broker.nodes().sweep();
+            let sweep = cluster.nodes.sweep();
             let (round, group) = sweep.place.get();
             sweep.ends.borrow_mut().insert(node, (round + 1, group));
             sweep.begun.notify_one();
-            broker.groups().active().into_iter().filter(|group| *group != META_GROUP).collect()
+            groups.active().into_iter().filter(|group| *group != META_GROUP).collect()
         }
     };
-    groups.extend((broker.shard().id() == META_SHARD).then_some(META_GROUP));
+    visited.extend((shard.id() == META_SHARD).then_some(META_GROUP));
     let mut first = Vec::new();
-    for group in groups {
+    for group in visited {
         if may_be_on(&image, group, node) {
-            broker.groups().wake_group(group);
+            groups.wake_group(group);
         }
-        if is_down && leader(broker, group) == Some(node) {
-            first.extend(replace_leader(broker, &image, group).then_some(group));
+        if is_down && leader(groups, cluster, group) == Some(node) {
+            first.extend(replace_leader(groups, cluster, &image, group).then_some(group));
         } else if is_down {
-            leave_minority(broker, group);
+            leave_minority(groups, cluster, group);
         }
     }
-    let own = broker.clone();
+    let own_shard = shard.clone();
+    let groups = groups.clone();
     let campaigning = async move {
-        own.shard().sleep(NOTICE_TIME).await;
-        first.into_iter().for_each(|group| own.groups().campaign(group));
+        own_shard.sleep(NOTICE_TIME).await;
+        first.into_iter().for_each(|group| groups.campaign(group));
     };
-    broker.shard().spawn(campaigning).detach();
+    shard.spawn(campaigning).detach();
 }
 
 /// Runs for as long as the shard lives.
-pub(crate) async fn sweep(broker: Broker) {
-    let sweep = broker.nodes().sweep();
+pub(crate) async fn sweep(
+    shard: Shard,
+    groups: Groups,
+    table: PartitionTable,
+    cluster: Rc<ClusterView>,
+) {
+    let sweep = cluster.nodes.sweep();
     loop {
         while sweep.ends.borrow().is_empty() {
             sweep.begun.notified().await;
         }
-        let is_crowded = broker.groups().idle_awake_count() > AWAKE_MAX;
-        broker.shard().sleep(if is_crowded { SLOW_STEP_PAUSE } else { STEP_PAUSE }).await;
-        let image = broker.image();
+        let is_crowded = groups.idle_awake_count() > AWAKE_MAX;
+        shard.sleep(if is_crowded { SLOW_STEP_PAUSE } else { STEP_PAUSE }).await;
+        let image = cluster.metadata.image();
         let (round, after) = sweep.place.get();
-        let some = broker.partition_table().after(after, GROUPS_AT_ONCE);
+        let some = table.after(after, GROUPS_AT_ONCE);
         for node in Vec::from_iter(sweep.ends.borrow().keys().copied()) {
-            some.iter().for_each(|(group, _)| visit(&broker, &image, *group, node));
+            some.iter().for_each(|(group, _)| visit(&groups, &cluster, &image, *group, node));
         }
         sweep.place.set(some.last().map_or((round + 1, META_GROUP), |(last, _)| (round, *last)));
         sweep.ends.borrow_mut().retain(|_, end| *end > sweep.place.get());
@@ -90,19 +107,19 @@ pub(crate) async fn sweep(broker: Broker) {
 }
 
 /// A follower depends only on its leader. A leader can rest without a node that is down.
-fn visit(broker: &Broker, image: &Image, group: GroupId, node: NodeId) {
+fn visit(groups: &Groups, cluster: &ClusterView, image: &Image, group: GroupId, node: NodeId) {
     if !may_be_on(image, group, node) {
         return;
     }
     // The image may not have the leader's replica yet, or not any more.
-    let Some(leader) = leader(broker, group) else { return broker.groups().wake_group(group) };
-    let is_alive = broker.nodes().is_alive(node);
-    if is_alive && [node, broker.node_id()].contains(&leader) {
-        broker.groups().wake_group(group);
+    let Some(leader) = leader(groups, cluster, group) else { return groups.wake_group(group) };
+    let is_alive = cluster.nodes.is_alive(node);
+    if is_alive && [node, cluster.nodes.own()].contains(&leader) {
+        groups.wake_group(group);
     } else if leader == node {
-        replace_leader(broker, image, group);
-    } else if leader == broker.node_id() {
-        leave_minority(broker, group);
+        replace_leader(groups, cluster, image, group);
+    } else if leader == cluster.nodes.own() {
+        leave_minority(groups, cluster, group);
     }
 }
 
@@ -112,37 +129,33 @@ fn may_be_on(image: &Image, group: GroupId, node: NodeId) -> bool {
     found.is_none_or(|found| found.partition.is_on(node) || found.partition.moving.is_some())
 }
 
-fn leader(broker: &Broker, group: GroupId) -> Option<NodeId> {
-    broker.cluster().node_of(group, broker.groups().status(group)?.leader?)
+fn leader(groups: &Groups, cluster: &ClusterView, group: GroupId) -> Option<NodeId> {
+    cluster.node_of(group, groups.status(group)?.leader?)
 }
 
 /// Elects another leader without waiting for the election timeout. The live replicas campaign one
 /// after the other, the preferred one first, so that one of them wins. Returns whether this one is first.
-fn replace_leader(broker: &Broker, image: &Image, group: GroupId) -> bool {
+fn replace_leader(groups: &Groups, cluster: &ClusterView, image: &Image, group: GroupId) -> bool {
     let mut nodes = match image.partition_by_group(group) {
         Some(found) => found.partition.replicas.iter().map(|replica| replica.node).collect(),
-        None => broker.nodes().voters(image),
+        None => cluster.nodes.voters(image),
     };
     let racks = LeaderRacks::of(image, group);
-    nodes.sort_by_key(|node| {
-        (broker.cluster().view_of(*node).wants_clients().is_err(), racks.rank(*node))
-    });
-    let before = nodes.into_iter().take_while(|node| *node != broker.node_id());
-    let before = before.filter(|node| broker.nodes().is_alive(*node)).count();
-    broker.groups().campaign_after(group, campaign_ticks(before));
+    nodes.sort_by_key(|node| (cluster.view_of(*node).wants_clients().is_err(), racks.rank(*node)));
+    let before = nodes.into_iter().take_while(|node| *node != cluster.nodes.own());
+    let before = before.filter(|node| cluster.nodes.is_alive(*node)).count();
+    groups.campaign_after(group, campaign_ticks(before));
     before == 0
 }
 
 /// A leader here that reaches no majority any more steps down: what it takes cannot be committed,
 /// and the others may have no leader as long as they hear this one.
-fn leave_minority(broker: &Broker, group: GroupId) {
-    let leads = broker.groups().status(group).is_some_and(|status| status.is_leader);
-    let Some(membership) = broker.groups().membership(group).filter(|_| leads) else { return };
-    let nodes = membership
-        .voters
-        .iter()
-        .filter_map(|voter| broker.cluster().node_of(group, ReplicaId(*voter)));
-    if nodes.filter(|node| broker.nodes().is_alive(*node)).count() <= membership.voters.len() / 2 {
-        broker.groups().give_way(group);
+fn leave_minority(groups: &Groups, cluster: &ClusterView, group: GroupId) {
+    let leads = groups.status(group).is_some_and(|status| status.is_leader);
+    let Some(membership) = groups.membership(group).filter(|_| leads) else { return };
+    let nodes =
+        membership.voters.iter().filter_map(|voter| cluster.node_of(group, ReplicaId(*voter)));
+    if nodes.filter(|node| cluster.nodes.is_alive(*node)).count() <= membership.voters.len() / 2 {
+        groups.step_down_for_successor(group);
     }
 }

@@ -10,11 +10,15 @@ use std::time::Duration;
 
 use metadata::META_GROUP;
 use raft::driver::Follower;
+use raft::Groups;
+use rt::Shard;
 use wal::{GroupId, ReplicaId};
 
 use crate::config::spare_replicas::is_spare_of;
 use crate::config::LeaderRacks;
-use crate::shard::{Broker, META_SHARD};
+use crate::shard::cluster_view::ClusterView;
+use crate::shard::partition_table::PartitionTable;
+use crate::shard::META_SHARD;
 
 /// For the transfers of all groups together; each needs a few round trips.
 const LIMIT: Duration = Duration::from_millis(1500);
@@ -29,12 +33,16 @@ struct Finished(Arc<AtomicU16>);
 
 /// Returns when no shard of this node leads a group that another node could lead, or after the limit.
 /// Until then all shards keep their connections, since heartbeats of one go through another.
-pub(super) async fn hand_over(broker: &Broker) {
-    let shard = broker.shard();
+pub(super) async fn hand_over(
+    shard: &Shard,
+    groups: &Groups,
+    table: &PartitionTable,
+    cluster: &ClusterView,
+) {
     let finished = shard.common(Finished::default);
     let started = shard.now();
-    let _ = shard.timeout(LIMIT, transfer_all(broker)).await;
-    let left = heirs(broker, &candidates(broker)).len();
+    let _ = shard.timeout(LIMIT, transfer_all(shard, groups, table, cluster)).await;
+    let left = heirs(groups, cluster, &candidates(shard, groups, table)).len();
     if left > 0 {
         tracing::warn!("{left} partition(s) found no other leader in time; they elect one now");
     }
@@ -49,44 +57,53 @@ pub(super) async fn hand_over(broker: &Broker) {
 }
 
 /// Returns when this shard leads no group that another node could lead.
-pub(super) async fn transfer_all(broker: &Broker) {
+pub(super) async fn transfer_all(
+    shard: &Shard,
+    groups: &Groups,
+    table: &PartitionTable,
+    cluster: &ClusterView,
+) {
     loop {
         let mut is_done = true;
-        for some in candidates(broker).chunks(GROUPS_AT_ONCE) {
-            let transfers = heirs(broker, some).into_iter().map(|(group, heir)| {
-                let groups = broker.groups().clone();
+        for some in candidates(shard, groups, table).chunks(GROUPS_AT_ONCE) {
+            let transfers = heirs(groups, cluster, some).into_iter().map(|(group, heir)| {
+                let groups = groups.clone();
                 async move { groups.transfer_leader(group, heir).await }
             });
             // A transfer that failed is tried again, perhaps with another heir.
             is_done &= rt::join_all(transfers.collect::<Vec<_>>()).await.is_empty();
-            broker.shard().yield_now().await;
+            shard.yield_now().await;
         }
         if is_done {
             return;
         }
-        broker.shard().sleep(PAUSE).await;
+        shard.sleep(PAUSE).await;
     }
 }
 
 /// All groups of this shard. Those for which clients may wait come first.
-fn candidates(broker: &Broker) -> Vec<GroupId> {
-    let active = std::collections::BTreeSet::from_iter(broker.groups().active());
-    let mut partitions = broker.partition_table().groups();
+fn candidates(shard: &Shard, groups: &Groups, table: &PartitionTable) -> Vec<GroupId> {
+    let active = std::collections::BTreeSet::from_iter(groups.active());
+    let mut partitions = table.groups();
     partitions.sort_by_cached_key(|group| !active.contains(group));
-    let metadata = (broker.shard().id() == META_SHARD).then_some(META_GROUP);
+    let metadata = (shard.id() == META_SHARD).then_some(META_GROUP);
     metadata.into_iter().chain(partitions).collect()
 }
 
 /// Those of the groups that this node leads, with the replica that should lead them next.
-fn heirs(broker: &Broker, candidates: &[GroupId]) -> Vec<(GroupId, ReplicaId)> {
-    let (groups, image) = (broker.groups(), broker.image());
+fn heirs(
+    groups: &Groups,
+    cluster: &ClusterView,
+    candidates: &[GroupId],
+) -> Vec<(GroupId, ReplicaId)> {
+    let image = cluster.metadata.image();
     let heir = |group: GroupId| {
         let leads = groups.status(group).is_some_and(|status| status.is_leader);
         let followers = if leads { groups.followers(group) } else { Vec::new() };
         let racks = LeaderRacks::of(&image, group);
         let order = |follower: &Follower| {
-            let node = broker.nodes().node_of(&image, group, follower.replica)?;
-            let view = broker.cluster().view_of(node);
+            let node = cluster.nodes.node_of(&image, group, follower.replica)?;
+            let view = cluster.view_of(node);
             view.stays().ok().filter(|()| follower.is_voter && follower.is_active)?;
             let is_current = groups.is_current(group, follower.replica);
             // One that lags has the last rank, wherever it is: nobody could write while it catches up.

@@ -4,18 +4,22 @@
 //! another shard hangs, for example because memory cannot be read back from a disk, that shard leads nothing
 //! any more while the connections look as before. So the shards watch each other.
 
+use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use rt::{Instant, ShardId};
+use raft::Groups;
+use rt::{Instant, Shard, ShardId};
 
-use crate::shard::Broker;
+use crate::shard::metadata_cache::MetadataCache;
+use crate::shard::nodes::Nodes;
+use crate::shard::rpc::{OneWay, OneWayId};
 
-/// The kinds of the notices. `node_requests.rs` lists all of them.
-pub(crate) const HANGS: u16 = 3;
-pub(crate) const OVERLOADED: u16 = 12;
+/// A shard of the sender does not run, so quiescent groups must find out for themselves who leads.
+pub(crate) const HANGS: OneWay<()> = OneWay::new(OneWayId::ShardHangs);
+/// A shard of the sender may send its heartbeats late, so election timeouts are to be longer.
+pub(crate) const OVERLOADED: OneWay<()> = OneWay::new(OneWayId::Overloaded);
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// A shard hangs if it has not run for this time.
@@ -40,27 +44,22 @@ impl Pulses {
 }
 
 /// Runs for as long as the shard lives.
-pub(crate) async fn watch(broker: Broker) {
-    let Some(membership) = broker.nodes().membership().cloned() else { return };
-    let shard = broker.shard();
+pub(crate) async fn watch(shard: Shard, groups: Groups, nodes: Nodes, metadata: Rc<MetadataCache>) {
+    let Some(membership) = nodes.membership().cloned() else { return };
     let pulses =
         shard.common(|| Arc::new(Pulses((0..shard.count()).map(|_| AtomicU64::new(0)).collect())));
     let mut next_overload_round = 0;
     for round in 0..u64::MAX {
         pulses.beat(shard.id(), shard.now());
-        broker.nodes().note_running(&broker.image(), shard.now());
+        nodes.note_running(&metadata.image(), shard.now());
         shard.sleep(INTERVAL).await;
-        if round >= next_overload_round && broker.groups().take_overload() {
+        if round >= next_overload_round && groups.take_overload() {
             next_overload_round = round + OVERLOAD_ROUNDS;
-            for node in membership.network.peers() {
-                membership.network.notify(node, OVERLOADED, Bytes::new());
-            }
+            OVERLOADED.broadcast(&membership.network, &());
         }
         if pulses.does_any_hang(shard.now()) {
             // The others wake the groups that this node leads, and elect new leaders if nobody answers.
-            for node in membership.network.peers() {
-                membership.network.notify(node, HANGS, Bytes::new());
-            }
+            HANGS.broadcast(&membership.network, &());
         }
     }
 }

@@ -3,25 +3,21 @@
 //! A follower usually learns of a commit with the next append or heartbeat, which saves a message
 //! for each batch. One with consumers asks its leader to send that message, and renews the request
 //! for as long as they stay.
-//!
-//! ```text
-//! call 41  request:  group u64; it goes to the shard of the group
-//!          response: empty; none unless the node has a replica of that partition
-//! ```
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use replication::Place;
-use rt::{Instant, Notify};
-use wal::{Fields, GroupId, Term};
+use rt::{Instant, Notify, Shard};
+use wal::{GroupId, Term};
 
 use crate::partition::Partition;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
-pub(crate) const FOLLOWER_READS: u16 = 41;
+/// To the shard of the group. A node without a replica of that partition rejects it.
+pub(crate) const FOLLOWER_READS: Rpc<GroupId, ()> = Rpc::binary(RpcId::FollowerReads);
 const RENEW_AFTER: Duration = Duration::from_secs(30);
 const VALID_FOR: Duration = Duration::from_secs(90);
 /// The time limit of a call, and the pause after one that has failed.
@@ -39,14 +35,13 @@ pub(crate) struct FollowerReads {
 }
 
 /// A consumer reads this replica.
-pub(crate) fn note(broker: &Broker, partition: &Partition) {
+pub(crate) fn note(shard: &Shard, reads: &FollowerReads, partition: &Partition) {
     if partition.leads() {
         return;
     }
     partition.log().set_unread(false);
-    let reads = broker.follower_reads();
     let group = partition.identity().owner.group;
-    let now = broker.shard().now();
+    let now = shard.now();
     let mut asked = reads.asked.borrow_mut();
     if asked.get(&group).is_none_or(|(term, until)| *term != partition.term() || *until <= now) {
         asked.insert(group, (partition.term(), now + TIMEOUT));
@@ -81,19 +76,27 @@ pub(crate) async fn run(broker: Broker) {
 
 async fn ask(broker: &Broker, group: GroupId, term: Term) -> Option<()> {
     let leader = broker.nodes().leader_of(group).filter(|leader| leader.term == term)?;
-    let request = Bytes::copy_from_slice(&group.0.to_le_bytes());
     let network = broker.nodes().network().filter(|_| leader.node != broker.node_id())?;
-    network.call(leader.node, Place::Group(group), FOLLOWER_READS, request, TIMEOUT).await.ok()?;
+    FOLLOWER_READS.send(network, leader.node, Place::Group(group), &group, TIMEOUT).await.ok()?;
     let until = broker.shard().now() + RENEW_AFTER;
     broker.follower_reads().asked.borrow_mut().insert(group, (term, until));
     Some(())
 }
 
 /// Responds to a follower.
-pub(crate) fn respond(broker: &Broker, request: &[u8]) -> Option<Bytes> {
-    let group = GroupId(Fields::new(request).u64().ok()?);
+pub(crate) fn respond(broker: &Broker, group: GroupId) -> Option<()> {
     broker.partition(group)?;
     broker.groups().set_tells_commits(group, true);
     broker.follower_reads().told.borrow_mut().insert(group, broker.shard().now() + VALID_FOR);
-    Some(Bytes::new())
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        FOLLOWER_READS.request.assert_bytes(&GroupId(7), "0700000000000000");
+    }
 }

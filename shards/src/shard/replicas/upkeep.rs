@@ -31,7 +31,14 @@ pub(crate) fn start(broker: &Broker) {
     broker.shard().spawn(lost_markers::follow(broker.clone())).detach();
     // An offline directory may have a part of an earlier move.
     if broker.directories().count() > 1 && broker.options().offline_data_dirs.is_empty() {
-        broker.shard().spawn(moves::follow(broker.clone())).detach();
+        let moving = moves::follow(
+            broker.shard().clone(),
+            broker.options().clone(),
+            broker.metadata().clone(),
+            broker.partition_table().clone(),
+            broker.shutdown().clone(),
+        );
+        broker.shard().spawn(moving).detach();
     }
     let of = broker.clone();
     let failures = async move { of.partition_table().watch_failures(&of).await };
@@ -44,7 +51,9 @@ pub(crate) fn start(broker: &Broker) {
         broker.shard().spawn(space::watch(broker.clone())).detach();
         for directory in broker.directories().iter().filter(|_| broker.nodes().network().is_some())
         {
-            broker.shard().spawn(probe::follow(broker.clone(), directory.clone())).detach();
+            let probing =
+                probe::follow(broker.shard().clone(), broker.nodes().clone(), directory.clone());
+            broker.shard().spawn(probing).detach();
         }
         if broker.directories().count() > 1 {
             broker.shard().spawn(cordons::find_vacant(broker.clone())).detach();

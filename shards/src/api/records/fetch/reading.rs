@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::FetchRequest;
-use net::limits::Charge;
+use net::limits::{Charge, MemoryBudget};
 use net::phases::{Phase, Stopwatch};
 use net::ErrorCode;
-use rt::ShardId;
+use rt::{Shard, ShardId};
 
 use super::slots::{Slot, Slots};
 use crate::fetch::waves::{covering, Waves};
@@ -55,14 +55,13 @@ impl Limits {
     /// Reserves memory for records. A long request holds memory itself, so an unlimited wait could
     /// deadlock. If memory is short, the longest requests take up to their own size without
     /// waiting. Other long ones wait with a timeout.
-    async fn reserve(&self, broker: &Broker) -> Option<Charge> {
-        let memory = &broker.network().memory;
+    async fn reserve(&self, shard: &Shard, memory: &MemoryBudget) -> Option<Charge> {
         match self.own_bytes {
             ..LONG_REQUEST_BYTES => Some(memory.grant(self.max_bytes).await),
             own @ LONGEST_REQUEST_BYTES.. if memory.is_short() => {
                 Some(memory.charge(self.max_bytes.min(own)))
             }
-            _ => broker.shard().timeout(LONG_REQUEST_WAIT, memory.grant(self.max_bytes)).await.ok(),
+            _ => shard.timeout(LONG_REQUEST_WAIT, memory.grant(self.max_bytes)).await.ok(),
         }
     }
 }
@@ -137,7 +136,8 @@ impl Reading<'_> {
         if items.is_empty() {
             return Some(());
         }
-        let mut memory = self.limits.reserve(self.broker).await?;
+        let mut memory =
+            self.limits.reserve(self.broker.shard(), &self.broker.network().memory).await?;
         let mut room = memory.bytes().min(self.limits.max_bytes.saturating_sub(self.held.bytes()));
         memory.set(room.min(LISTS_BYTES));
         let mut found = vec![FetchedPartition::failed(0, ErrorCode::None); items.len()];
@@ -152,7 +152,11 @@ impl Reading<'_> {
                     rt::prefetch(&*partition);
                     partition.borrow().log().prefetch();
                     partition.borrow_mut().subscribe(&watch, index);
-                    follower_reads::note(&broker, &partition.borrow());
+                    follower_reads::note(
+                        broker.shard(),
+                        broker.follower_reads(),
+                        &partition.borrow(),
+                    );
                 }
                 fetch::read_in_turn(
                     &|group| broker.partition_table().find(group),

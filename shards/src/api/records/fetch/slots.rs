@@ -3,6 +3,7 @@
 //! A full request has all from its start. An incremental one adds those of its session that have
 //! changed, so its cost does not depend on the quiet ones. On the connection's shard.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -13,18 +14,19 @@ use wal::GroupId;
 
 use crate::api::authorization::Caller;
 use crate::config::spare_replicas::shown;
-use crate::fetch::sessions::{Asked, FullRead, Plan, TopicKey};
+use crate::fetch::sessions::{Asked, FullRead, Plan, Sessions, TopicKey};
 use crate::fetch::{FetchedPartition, Item};
 use crate::partition::watch::Watch;
+use crate::shard::cluster_view::ClusterView;
 use crate::shard::nodes::view::NodeView;
-use crate::shard::Broker;
 
 /// A request with more partitions must name each one once, because each costs a read.
 const REPEATS_MAX: usize = 16;
 
 pub(super) struct Consumer<'a> {
     pub caller: Option<Caller>,
-    pub rack: &'a str,
+    /// Its rack, if it has named one in which this node is not.
+    pub other_rack: Option<&'a str>,
     pub read_committed: bool,
     pub knows_followers: bool,
     /// It calls itself a replica, but there is nothing here that it could follow.
@@ -47,7 +49,8 @@ pub(super) struct Slot {
 }
 
 pub(super) struct Slots<'a> {
-    broker: &'a Broker,
+    sessions: &'a RefCell<Sessions>,
+    cluster: &'a ClusterView,
     consumer: Consumer<'a>,
     pub all: Vec<Slot>,
     pub watch: Arc<Watch>,
@@ -60,20 +63,22 @@ pub(super) struct Slots<'a> {
 impl<'a> Slots<'a> {
     /// Takes the partitions out of the plan.
     pub(crate) fn new(
-        broker: &'a Broker,
+        sessions: &'a RefCell<Sessions>,
+        cluster: &'a ClusterView,
         consumer: Consumer<'a>,
         plan: &mut Plan,
         at: Instant,
     ) -> Self {
-        let image_version = broker.metadata().with_image(Image::version);
+        let image_version = cluster.metadata.with_image(Image::version);
         let now = FullRead { at, image_version, read_committed: consumer.read_committed };
-        let watch = || broker.sessions().borrow_mut().watch(plan.session_id, now);
+        let watch = || sessions.borrow_mut().watch(plan.session_id, now);
         let (watch, session) = match plan.incremental.then(watch).flatten() {
             Some((watch, full_read)) => (watch, Some((plan.session_id, full_read))),
             None => (Watch::new(plan.partitions.len()), None),
         };
         let all = Vec::with_capacity(plan.partitions.len());
-        let mut slots = Slots { broker, consumer, all, watch, session, places: BTreeMap::new() };
+        let mut slots =
+            Slots { sessions, cluster, consumer, all, watch, session, places: BTreeMap::new() };
         let has_many = plan.partitions.len() > REPEATS_MAX;
         let mut known = BTreeSet::new();
         for (index, asked) in plan.partitions.drain(..).enumerate() {
@@ -90,7 +95,7 @@ impl<'a> Slots<'a> {
     /// The places of the partitions that have changed. `None` if the session has been lost.
     pub(crate) fn take_changed(&mut self) -> Option<Vec<usize>> {
         let Some((id, _)) = self.session else { return Some(self.watch.take()) };
-        let changed = self.broker.sessions().borrow().take_changed(id, &self.watch)?;
+        let changed = self.sessions.borrow().take_changed(id, &self.watch)?;
         let place = |(index, asked)| {
             let place = *self.places.entry(index).or_insert(self.all.len());
             if place == self.all.len() {
@@ -118,14 +123,14 @@ impl<'a> Slots<'a> {
                     None => self.watch.mark(slot.index),
                 }
             }
-            self.broker.sessions().borrow_mut().finish((id, &self.watch), full_read, drained);
+            self.sessions.borrow_mut().finish((id, &self.watch), full_read, drained);
         }
         self.all
     }
 
     fn resolve(&self, index: usize, (topic, partition, ask): Asked) -> Slot {
-        let Slots { broker, consumer, .. } = self;
-        let located = broker.metadata().with_image(|image| locate(image, &topic, partition));
+        let Slots { cluster, consumer, .. } = self;
+        let located = cluster.metadata.with_image(|image| locate(image, &topic, partition));
         let found = FetchedPartition::failed(index, ErrorCode::None);
         let group = located.ok();
         let mut slot =
@@ -136,15 +141,16 @@ impl<'a> Slots<'a> {
             }
             Err(error) => slot.refuse(error),
             Ok(_) if consumer.is_replica => slot.refuse(ErrorCode::NotLeaderOrFollower),
-            Ok(group) => broker.metadata().with_image(|image| {
-                slot.found.nearer = follower_in(consumer.rack, broker, image, group);
+            Ok(group) => cluster.metadata.with_image(|image| {
+                slot.found.nearer =
+                    consumer.other_rack.and_then(|rack| follower_in(rack, cluster, image, group));
                 slot.item = slot.found.nearer.is_none().then(|| Item {
                     slot: index,
                     group,
                     ask,
                     read_committed: consumer.read_committed,
-                    from_follower: consumer.knows_followers && !broker.nodes().lags_behind(group),
-                    may_be_outdated: broker.nodes().may_be_outdated(image, group),
+                    from_follower: consumer.knows_followers && !cluster.nodes.lags_behind(group),
+                    may_be_outdated: cluster.nodes.may_be_outdated(image, group),
                 });
             }),
         }
@@ -187,19 +193,16 @@ pub(crate) fn locate(image: &Image, key: &TopicKey, partition: i32) -> Result<Gr
     topic?.partition(partition).map(|it| it.group).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// A follower in the consumer's rack, if this node leads the partition from another rack.
-fn follower_in(rack: &str, broker: &Broker, image: &Image, group: GroupId) -> Option<NodeId> {
-    if rack.is_empty() || broker.options().settings.rack() == Some(rack) {
-        return None;
-    }
-    broker.cluster().led_in(group)?;
+/// A follower in the consumer's rack, if this node leads the partition from another one.
+fn follower_in(rack: &str, cluster: &ClusterView, image: &Image, group: GroupId) -> Option<NodeId> {
+    cluster.led_in(group)?;
     let found = image.partition_by_group(group)?;
     // The Java consumer retries indefinitely if Metadata does not list its preferred replica.
-    let shown = shown(found.topic, found.partition, Some(broker.node_id()));
-    broker.nodes().in_sync(image, group).into_iter().find(|node| {
+    let shown = shown(found.topic, found.partition, Some(cluster.nodes.own()));
+    cluster.nodes.in_sync(image, group).into_iter().find(|node| {
         let serves = |view: NodeView| view.stays().and(view.wants_clients()).is_ok();
         image.broker(*node).is_some_and(|it| it.rack.as_deref() == Some(rack))
-            && serves(broker.cluster().view_of(*node))
+            && serves(cluster.view_of(*node))
             && shown.contains(node)
     })
 }

@@ -7,55 +7,54 @@ use std::sync::Arc;
 use std::task::{ready, Context, Poll};
 use std::time::Duration;
 
+use metadata::Image;
 use net::batch::Batch;
-use net::phases::{Phase, Stopwatch, Timed};
+use net::phases::{Phase, Phases, Stopwatch, Timed};
 use net::retry_order::Sent;
 use net::ErrorCode;
 use raft::driver::Follower;
+use raft::Groups;
 use rt::local::oneshot;
+use rt::Shard;
 use wal::{GroupId, Index};
 
 use super::patience::{Cause, Patience};
 use super::{Acks, Append, PartitionAnswer, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
-use crate::api::scatter::Ask;
 use crate::api::transactions::admission_code;
 use crate::config::spare_replicas::demandable;
-use crate::partition::backlog::{Begun, Place};
+use crate::config::Acknowledge;
+use crate::partition::backlog::{Backlog, Begun, Place};
 use crate::partition::failed_batches::Boundary;
 use crate::partition::refusals::Refusal;
 use crate::partition::validation::Refused;
 use crate::partition::{confirm_leader, AppendError, Appended, Full, Outcome, PartitionRef, Wait};
-use crate::shard::coordination::admission::{self, AdmissionError, Admitted};
+use crate::shard::coordination::admission::{AdmissionError, Admitted, Claim};
 use crate::shard::health::Operation;
-use crate::shard::Broker;
+use crate::shard::metadata_cache::MetadataCache;
+use crate::shard::partition_table::PartitionTable;
+use crate::shard::stats::Stats;
 
 /// From this version on, clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_SINCE: i16 = 11;
 /// How often the leader looks whether more replicas than a majority have a batch.
 const COPIES_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Handles the batches that another shard has sent. First it appends all of them in order, then it waits.
-pub(super) fn append_all(
-    broker: Broker,
-    asks: Vec<Ask<PartitionRequest>>,
-) -> impl Future<Output = Vec<(usize, PartitionAnswer)>> {
-    let at = broker.shard().now();
-    let started: Vec<_> = asks
-        .iter()
-        .map(|ask| (ask.slot, ask.group, start(&broker, ask.group, &ask.what)))
-        .collect();
-    async move {
-        let mut all = Vec::with_capacity(started.len());
-        for (slot, group, started) in started {
-            all.push((slot, conclude(&broker, group, started, at).await));
-        }
-        all
-    }
+/// The parts of the owning shard that an append needs. It only borrows them.
+pub(super) struct Appender<'a> {
+    pub shard: &'a Shard,
+    pub table: &'a PartitionTable,
+    pub backlog: &'a Backlog,
+    pub groups: &'a Groups,
+    pub metadata: &'a MetadataCache,
+    pub stats: &'a Stats,
+    pub phases: &'a Phases,
+    /// For topics that do not configure write caching.
+    pub acknowledge: Acknowledge,
 }
 
 /// The answer for the result of a [`start`] at this time.
 pub(super) async fn conclude(
-    broker: &Broker,
+    appender: &Appender<'_>,
     group: GroupId,
     started: Result<Started, PartitionAnswer>,
     at: rt::Instant,
@@ -63,35 +62,42 @@ pub(super) async fn conclude(
     let mut told = match started {
         Ok(started) => {
             let mut stopwatch = Stopwatch::since(started.timed_since);
-            stopwatch.lap(broker.shard(), Phase::Shard);
-            let answer = finish(broker, started, at, &mut stopwatch).await;
-            stopwatch.lap(broker.shard(), Phase::Replicas);
-            stopwatch.stop(&broker.network().phases, Timed::Produce);
+            stopwatch.lap(appender.shard, Phase::Shard);
+            let answer = finish(appender, started, at, &mut stopwatch).await;
+            stopwatch.lap(appender.shard, Phase::Replicas);
+            stopwatch.stop(appender.phases, Timed::Produce);
             answer
         }
         Err(told) => told,
     };
     // A leader that was replaced without knowing it lacks the producer's latest batches.
-    if told.error == ErrorCode::OutOfOrderSequenceNumber && !still_leads(broker, group).await {
+    if told.error == ErrorCode::OutOfOrderSequenceNumber
+        && !still_leads(appender.table, group).await
+    {
         told = PartitionAnswer::failed(ErrorCode::NotLeaderOrFollower, None);
     }
-    note_health(broker, group, &told, at);
+    note_health(appender, group, &told, at);
     told
 }
 
-async fn still_leads(broker: &Broker, group: GroupId) -> bool {
-    let Some(partition) = broker.partition(group) else { return false };
+async fn still_leads(table: &PartitionTable, group: GroupId) -> bool {
+    let Some(partition) = table.partition(group) else { return false };
     Box::pin(confirm_leader(&partition)).await
 }
 
 /// Reports the failures of a leader that are not the client's fault. The health checks find a small
 /// ISR, full disks, restores and mirrors in the partition's state.
-fn note_health(broker: &Broker, group: GroupId, answer: &PartitionAnswer, arrived: rt::Instant) {
-    let (failures, operation) = (&broker.stats().failures, Operation::Produce(group));
+fn note_health(
+    appender: &Appender<'_>,
+    group: GroupId,
+    answer: &PartitionAnswer,
+    arrived: rt::Instant,
+) {
+    let (failures, operation) = (&appender.stats.failures, Operation::Produce(group));
     if answer.error.is_none() {
         return failures.succeeded(operation);
     }
-    let now = broker.shard().now();
+    let now = appender.shard.now();
     let is_brokers_fault = match answer.error {
         ErrorCode::RequestTimedOut => now.saturating_since(arrived) >= Duration::from_secs(1),
         ErrorCode::NotLeaderOrFollower
@@ -103,7 +109,7 @@ fn note_health(broker: &Broker, group: GroupId, answer: &PartitionAnswer, arrive
         let partition = partition.borrow();
         partition.is_leader() && partition.has_min_in_sync() && !partition.config().is_imported()
     };
-    if is_brokers_fault && broker.partition(group).is_some_and(seems_writable) {
+    if is_brokers_fault && appender.table.partition(group).is_some_and(seems_writable) {
         let message = answer.explanation.as_ref().and_then(|it| it.message.as_deref());
         failures.failed(operation, arrived, now, message.unwrap_or(answer.error.name()));
     }
@@ -126,7 +132,7 @@ impl Started {
     /// also applies the time limit.
     pub(crate) fn poll_success(
         &mut self,
-        broker: &Broker,
+        stats: &Stats,
         group: GroupId,
         context: &mut Context<'_>,
     ) -> Poll<Option<PartitionAnswer>> {
@@ -136,7 +142,7 @@ impl Started {
         if outcome != Outcome::Done || copies_to_await(&self.partition, &self.what).is_some() {
             return Poll::Ready(None);
         }
-        broker.stats().failures.succeeded(Operation::Produce(group));
+        stats.failures.succeeded(Operation::Produce(group));
         Poll::Ready(Some(success(&self.partition, &self.what, *appended)))
     }
 }
@@ -162,57 +168,56 @@ enum Stage {
     Appended(Appended, Wait),
 }
 
-/// Fixes the order of a batch among the appends of its partition, or refuses it.
+/// Fixes the order of a batch among the appends of its partition, or refuses it. A transactional batch goes to
+/// `admit`, which asks its coordinator.
 pub(super) fn start(
-    broker: &Broker,
+    appender: &Appender<'_>,
     group: GroupId,
     request: &PartitionRequest,
+    admit: impl FnOnce(&PartitionRef, &Claim, &Batch) -> oneshot::Receiver<Admitted>,
 ) -> Result<Started, PartitionAnswer> {
     let append @ Append { batch, log_append_time_ms, terms, claim, follows_failure, sent, .. } =
         match request {
             PartitionRequest::Append(append) => append,
             PartitionRequest::Refuse(refused) => {
-                let log_start = partition_of(broker, group)?.borrow().log_start();
+                let log_start = partition_of(appender.table, group)?.borrow().log_start();
                 return Err(PartitionAnswer::refused(refused.clone(), log_start));
             }
         };
     if *follows_failure {
         // This shard has not seen the previous batch, which ends where this one begins.
-        broker.backlog().note_failure(group, Boundary::before(&batch.header));
+        appender.backlog.note_failure(group, Boundary::before(&batch.header));
     }
     let end = Boundary::after(&batch.header);
-    let partition = partition_for_append(broker, group, append).inspect_err(|_| {
-        broker.backlog().note_failure(group, end);
+    let partition = partition_for_append(appender, group, append).inspect_err(|_| {
+        appender.backlog.note_failure(group, end);
         sent.iter().for_each(Sent::refused);
     })?;
-    let default = broker.options().acknowledge;
+    let caches_writes =
+        |image: &Image| partition.borrow_mut().caches_writes(image, appender.acknowledge);
     let what = Facts {
         terms: *terms,
         must_yield: append.must_yield.clone(),
         log_append_time_ms: *log_append_time_ms,
         is_transactional: claim.is_some(),
-        is_cached: broker
-            .metadata()
-            .with_image(|image| partition.borrow_mut().caches_writes(image, default)),
+        is_cached: appender.metadata.with_image(caches_writes),
         bytes: batch.bytes.len() as u32,
         records: batch.header.record_count as u32,
         end,
     };
     let stage = match (&append.violation, claim) {
         (Some(refused), _) => stage_of(
-            broker,
+            appender.stats,
             &partition,
             &what,
-            Begun::Appended(repeated(broker, &partition, batch, refused)?),
+            Begun::Appended(repeated(appender.stats, &partition, batch, refused)?),
         ),
-        (None, Some(claim)) => {
-            Stage::Admitting(admission::append(broker, &partition, claim, batch))
-        }
+        (None, Some(claim)) => Stage::Admitting(admit(&partition, claim, batch)),
         (None, None) => {
-            match broker.backlog().append_sent(&partition, batch, sent.as_ref(), terms.acks) {
+            match appender.backlog.append_sent(&partition, batch, sent.as_ref(), terms.acks) {
                 Ok(Begun::Waits(place)) => Stage::Queued(place, sent.clone()),
-                Ok(begun) => stage_of(broker, &partition, &what, begun),
-                Err(error) => return Err(refused_by(broker, &partition, &error)),
+                Ok(begun) => stage_of(appender.stats, &partition, &what, begun),
+                Err(error) => return Err(refused_by(appender.stats, &partition, &error)),
             }
         }
     };
@@ -221,71 +226,69 @@ pub(super) fn start(
 
 /// A producer that saw the retry of a stored batch refused would store its later batches twice.
 fn repeated(
-    broker: &Broker,
+    stats: &Stats,
     partition: &PartitionRef,
     batch: &Batch,
     refused: &Refused,
 ) -> Result<Appended, PartitionAnswer> {
     let earlier = partition.borrow_mut().earlier_append(batch);
-    let earlier = earlier.map_err(|error| refused_by(broker, partition, &error))?;
+    let earlier = earlier.map_err(|error| refused_by(stats, partition, &error))?;
     earlier.ok_or_else(|| PartitionAnswer::refused(refused.clone(), partition.borrow().log_start()))
 }
 
-fn partition_of(broker: &Broker, group: GroupId) -> Result<PartitionRef, PartitionAnswer> {
-    broker
-        .partition(group)
-        .ok_or_else(|| PartitionAnswer::failed(broker.partition_table().absent(group), None))
+fn partition_of(table: &PartitionTable, group: GroupId) -> Result<PartitionRef, PartitionAnswer> {
+    table.find(group).map_err(|error| PartitionAnswer::failed(error, None))
 }
 
 /// The partition, if it is here, has enough replicas, and may be waited for. All errors are retriable.
 fn partition_for_append(
-    broker: &Broker,
+    appender: &Appender<'_>,
     group: GroupId,
     append: &Append,
 ) -> Result<PartitionRef, PartitionAnswer> {
-    let partition = partition_of(broker, group)?;
+    let partition = partition_of(appender.table, group)?;
     rt::prefetch(&*partition);
     partition.borrow().log().prefetch();
     let (acks, state) = (append.terms.acks, partition.borrow());
     if acks == Acks::All && !state.has_min_in_sync() {
         let reason = "fewer replicas are in sync than min.insync.replicas asks for";
-        let message = broker.stats().refusals.note(Refusal::MinInSync, reason);
+        let message = appender.stats.refusals.note(Refusal::MinInSync, reason);
         let refused = PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message));
         return Err(PartitionAnswer { log_start: state.log_start(), ..refused });
     }
     // A new batch would only add to those that must give way.
     if append.must_yield.load(Relaxed)
-        && broker.backlog().is_stalled(&state, acks, broker.shard().now())
+        && appender.backlog.is_stalled(&state, acks, appender.shard.now())
     {
-        return Err(refused_by(broker, &partition, &AppendError::Full(Full::Backlog)));
+        return Err(refused_by(appender.stats, &partition, &AppendError::Full(Full::Backlog)));
     }
     drop(state);
     Ok(partition)
 }
 
-fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Facts, begun: Begun) -> Stage {
+fn stage_of(stats: &Stats, partition: &PartitionRef, what: &Facts, begun: Begun) -> Stage {
     match begun {
         Begun::Waits(place) => Stage::Queued(place, None),
         Begun::Appended(appended) => {
-            Stage::Appended(appended, note_appended(broker, partition, what, appended))
+            Stage::Appended(appended, note_appended(stats, partition, what, appended))
         }
     }
 }
 
 fn not_admitted(
-    broker: &Broker,
+    stats: &Stats,
     partition: &PartitionRef,
     error: AdmissionError,
-    version: i16,
+    Terms { version, .. }: Terms,
 ) -> PartitionAnswer {
     let code = match (&error, admission_code(&error, version >= ABORTABLE_SINCE)) {
         // Kafka finds an old epoch before it looks at the log, and tells no log start.
         (_, code @ ErrorCode::InvalidProducerEpoch) => code,
-        (AdmissionError::Partition(error), _) => return refused_by(broker, partition, error),
+        (AdmissionError::Partition(error), _) => return refused_by(stats, partition, error),
         (_, code @ ErrorCode::ConcurrentTransactions) if version >= ADDS_PARTITIONS_SINCE => code,
         // Every producer retries this code.
         _ if error.is_undecided() => {
-            let message = broker.stats().refusals.note(Refusal::Coordinator, &error);
+            let message = stats.refusals.note(Refusal::Coordinator, &error);
             return PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message));
         }
         (_, code) => code,
@@ -293,9 +296,9 @@ fn not_admitted(
     PartitionAnswer::failed(code, Some(error.to_string()))
 }
 
-fn refused_by(broker: &Broker, partition: &PartitionRef, error: &AppendError) -> PartitionAnswer {
+fn refused_by(stats: &Stats, partition: &PartitionRef, error: &AppendError) -> PartitionAnswer {
     let message = match Refusal::of(error) {
-        Some(cause) => broker.stats().refusals.note(cause, error),
+        Some(cause) => stats.refusals.note(cause, error),
         None => error.to_string(),
     };
     let log_start = partition.borrow().log_start();
@@ -304,7 +307,7 @@ fn refused_by(broker: &Broker, partition: &PartitionRef, error: &AppendError) ->
 
 /// Counts an append, and returns what the request must wait for.
 fn note_appended(
-    broker: &Broker,
+    stats: &Stats,
     partition: &PartitionRef,
     what: &Facts,
     appended: Appended,
@@ -313,7 +316,7 @@ fn note_appended(
     if appended.duplicate_of_ms.is_none() {
         let (bytes, records) = (what.bytes.into(), what.records.into());
         state.traffic().appended(bytes, records);
-        broker.stats().appended(bytes, records);
+        stats.appended(bytes, records);
     }
     match what.terms.acks {
         Acks::None if !what.is_transactional => Wait::Over(Outcome::Done),
@@ -330,7 +333,7 @@ fn note_appended(
 
 /// Waits for the outcome of an append that was started at this time.
 async fn finish(
-    broker: &Broker,
+    appender: &Appender<'_>,
     started: Started,
     at: rt::Instant,
     stopwatch: &mut Stopwatch,
@@ -338,13 +341,13 @@ async fn finish(
     let Started { partition, mut stage, what, .. } = started;
     let (until, own) = (at + what.terms.timeout, Cause::Partition(&partition));
     let group = partition.borrow().identity().owner.group;
-    let mut patience = Patience::new(broker, &what.must_yield, what.terms.acks, at);
+    let mut patience = Patience::new(appender, &what.must_yield, what.terms.acks, at);
     let (appended, mut wait) = loop {
         let begun = match stage {
             Stage::Appended(appended, wait) => break (appended, wait),
             Stage::Admitting(admitted) => {
                 let admitted = patience.wait(Cause::Other, rt::Instant::FAR, admitted).await;
-                stopwatch.lap(broker.shard(), Phase::Replicas);
+                stopwatch.lap(appender.shard, Phase::Replicas);
                 match admitted {
                     Some(admitted) => admitted.unwrap_or(Err(AppendError::NotLeader.into())),
                     None => Err(AppendError::Full(Full::Backlog).into()),
@@ -354,10 +357,10 @@ async fn finish(
                 // A refusal costs some producers their order, or the batch. So it comes as late as it
                 // can while the client still waits for the answer.
                 let appended = patience.wait(own, at + what.terms.timeout * 9 / 10, place).await;
-                stopwatch.lap(broker.shard(), Phase::Disk);
+                stopwatch.lap(appender.shard, Phase::Disk);
                 let appended = appended.unwrap_or_else(|| {
                     sent.iter().for_each(Sent::refused);
-                    let obstacle = broker.backlog().obstacle(group);
+                    let obstacle = appender.backlog.obstacle(group);
                     let full = if patience.gives_way { Full::Backlog } else { obstacle };
                     Err(AppendError::Full(full))
                 });
@@ -365,8 +368,8 @@ async fn finish(
             }
         };
         match begun {
-            Ok(begun) => stage = stage_of(broker, &partition, &what, begun),
-            Err(error) => return not_admitted(broker, &partition, error, what.terms.version),
+            Ok(begun) => stage = stage_of(appender.stats, &partition, &what, begun),
+            Err(error) => return not_admitted(appender.stats, &partition, error, what.terms),
         }
     };
     patience.appended(what.end.is_some());
@@ -377,14 +380,14 @@ async fn finish(
         if let Some(rt::Either::Right(outcome)) = first {
             wait = Wait::Over(outcome);
         }
-        stopwatch.lap(broker.shard(), Phase::Disk);
+        stopwatch.lap(appender.shard, Phase::Disk);
     }
     let error = match patience.wait(own, until, wait).await {
         Some(Outcome::Done) => {
             let Some(needed) = copies_to_await(&partition, &what) else {
                 return success(&partition, &what, appended);
             };
-            let copied = pin!(has_copies(broker, &partition, appended.index, needed));
+            let copied = pin!(has_copies(appender, &partition, appended.index, needed));
             if patience.wait(Cause::Other, until, copied).await == Some(true) {
                 return success(&partition, &what, appended);
             }
@@ -396,7 +399,7 @@ async fn finish(
         None => ErrorCode::RequestTimedOut,
     };
     // The batch was appended, but a new leader may remove it. Then its retry must come first.
-    broker.backlog().note_failure(group, what.end);
+    appender.backlog.note_failure(group, what.end);
     PartitionAnswer::failed(error, None)
 }
 
@@ -420,18 +423,18 @@ fn copies_to_await(partition: &PartitionRef, what: &Facts) -> Option<usize> {
 /// Waits until a committed entry is durable on `needed` replicas. Returns false if this replica stops leading,
 /// or too few are in sync: a longer wait would hold up the connection's later responses until the client drops it.
 async fn has_copies(
-    broker: &Broker,
+    appender: &Appender<'_>,
     partition: &PartitionRef,
     index: Index,
     needed: usize,
 ) -> bool {
     let group = partition.borrow().identity().owner.group;
-    let needed = demandable(&broker.image(), group, needed);
+    let needed = demandable(&appender.metadata.image(), group, needed);
     loop {
-        let Some(membership) = broker.groups().membership(group) else { return false };
+        let Some(membership) = appender.groups.membership(group) else { return false };
         let needed = needed.min(membership.voters.len());
-        let own = broker.groups().status(group).is_some_and(|status| status.persisted >= index);
-        let followers = broker.groups().followers(group);
+        let own = appender.groups.status(group).is_some_and(|status| status.persisted >= index);
+        let followers = appender.groups.followers(group);
         let has_it = |it: &&Follower| it.is_voter && it.matched >= index;
         let have = followers.iter().filter(has_it).count();
         if have + usize::from(own) >= needed {
@@ -440,6 +443,6 @@ async fn has_copies(
         if !partition.borrow().is_leader() || !partition.borrow().has_min_in_sync() {
             return false;
         }
-        broker.shard().sleep(COPIES_INTERVAL).await;
+        appender.shard.sleep(COPIES_INTERVAL).await;
     }
 }

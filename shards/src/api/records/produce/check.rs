@@ -1,5 +1,6 @@
 //! The checks of a Produce request that need no partition state. They run on the shard of the connection.
 
+use std::cell::RefCell;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,10 +20,10 @@ use super::schemas::{timed_out, Patience, SchemaCheck, TIMEOUT};
 use super::{Acks, Append, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::authorization::Caller;
 use crate::api::records::validate::Produced;
-use crate::config::TopicConfig;
+use crate::config::{Options, TopicConfig};
 use crate::metrics::violations::Client;
-use crate::partition::failed_batches::Boundary;
-use crate::partition::refusals::Refusal;
+use crate::partition::failed_batches::{Boundary, FailedBatches};
+use crate::partition::refusals::{Refusal, Refusals};
 use crate::partition::validation::{Effort, Refused, Stored};
 use crate::shard::coordination::admission::Claim;
 use crate::shard::validators::{Confirmation, ValidatedTopic};
@@ -59,7 +60,7 @@ pub(super) struct Checks {
 
 impl Checks {
     pub(crate) fn new(
-        broker: &Broker,
+        options: &Options,
         request: &Request,
         body: &ProduceRequest,
         now_ms: i64,
@@ -68,7 +69,7 @@ impl Checks {
         let id = body.transactional_id.as_ref();
         let claim = id.map(|id| Claim { transactional_id: id.as_str().into(), adds });
         let mut effort = Effort::of_request(request.size_bytes as usize);
-        effort.trusts_headers = !broker.options().validate_compressed_batches;
+        effort.trusts_headers = !options.validate_compressed_batches;
         Checks { version: request.version, now_ms, effort, claim, context: request.context.clone() }
     }
 
@@ -114,7 +115,7 @@ impl Checks {
             self.sent(located.group, terms, data).iter().for_each(Sent::refused);
             return Checked::Refused(Refused::with_message(ErrorCode::KafkaStorageError, message));
         }
-        self.note_producer(broker, data);
+        self.note_producer(broker.allowances(), data);
         let produced = self.produced(&topic.name, config, data);
         let (group, name) = (located.group, &topic.name);
         let deferred =
@@ -130,7 +131,7 @@ impl Checks {
             let Some(checked) = check.at_once(&stored.batch) else { return deferred() };
             verdict = checked;
         }
-        self.validated(broker, group, terms, data, (validated, verdict))
+        self.validated(&broker.stats().refusals, group, terms, data, (validated, verdict))
     }
 
     fn client<'a>(&'a self, id: &'a str) -> Client<'a> {
@@ -138,8 +139,8 @@ impl Checks {
     }
 
     /// Tells the partition whose producer this is, if it may be new there, or if a limit may refuse it.
-    fn note_producer(&self, broker: &Broker, data: &PartitionProduceData) {
-        let Allowances { producers, aborted, .. } = broker.allowances();
+    fn note_producer(&self, allowances: &Allowances, data: &PartitionProduceData) {
+        let Allowances { producers, aborted, .. } = allowances;
         let Some(holder) = self.context.holder(producers.holders()) else { return };
         let is_crowded = || [producers, aborted].iter().any(|it| it.used() >= it.max());
         let header = header_of(data)
@@ -172,9 +173,15 @@ impl Checks {
                 let client = self.client(client_id);
                 let check = SchemaCheck { broker, topic, client, effort: &effort };
                 verdict = check.run(&stored.batch, &mut confirmation, patience).await;
-                is_late |= !topic.rules.only_counts && patience.has_ended(broker);
+                is_late |= !topic.rules.only_counts && patience.has_ended(broker.shard());
             }
-            *result = self.validated(broker, *group, *terms, data, (validated, verdict));
+            *result = self.validated(
+                &broker.stats().refusals,
+                *group,
+                *terms,
+                data,
+                (validated, verdict),
+            );
         }
         for result in results.iter_mut().filter(|_| is_late) {
             if let Checked::For(_, PartitionRequest::Append(append)) = result {
@@ -202,7 +209,7 @@ impl Checks {
     /// `verdict` is that of the schema rules.
     fn validated(
         &self,
-        broker: &Broker,
+        refusals: &Refusals,
         group: GroupId,
         terms: Terms,
         data: &PartitionProduceData,
@@ -219,8 +226,7 @@ impl Checks {
         }
         let sent = self.sent(group, terms, data);
         if let Err(Refused { error: ErrorCode::NotEnoughReplicas, message, .. }) = &mut result {
-            *message =
-                Some(broker.stats().refusals.note(cause, message.take().unwrap_or_default()));
+            *message = Some(refusals.note(cause, message.take().unwrap_or_default()));
             sent.iter().for_each(Sent::refused);
         }
         let what = match result {
@@ -308,14 +314,14 @@ fn topic_of<'a>(
 /// Notes a batch that the checks have refused with a retriable error, and returns true then. An
 /// append is marked if it follows such a batch.
 pub(super) fn track_failures(
-    broker: &Broker,
+    failures: &RefCell<FailedBatches<u64>>,
     topic: &TopicProduceData,
     data: &PartitionProduceData,
     checked: &mut Checked,
 ) -> bool {
     let name = (&topic.name, topic.topic_id, data.index);
     let key = || BuildHasherDefault::<DefaultHasher>::default().hash_one(name);
-    let mut failures = broker.early_failures().borrow_mut();
+    let mut failures = failures.borrow_mut();
     match checked {
         Checked::For(_, PartitionRequest::Append(append)) => {
             append.follows_failure =

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use rt::Instant;
 
+use super::append::Appender;
 use crate::partition::backlog::stalls::{Acks, STALL};
 use crate::partition::PartitionRef;
-use crate::shard::Broker;
 
 /// How often a batch that waits checks whether it must give way. A shorter wait costs no check.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -28,7 +28,7 @@ pub(super) enum Cause<'a> {
 
 /// The waits of one batch.
 pub(super) struct Patience<'a> {
-    broker: &'a Broker,
+    appender: &'a Appender<'a>,
     must_yield: &'a AtomicBool,
     acks: Acks,
     since: Instant,
@@ -41,14 +41,14 @@ pub(super) struct Patience<'a> {
 
 impl<'a> Patience<'a> {
     pub(crate) fn new(
-        broker: &'a Broker,
+        appender: &'a Appender<'a>,
         must_yield: &'a AtomicBool,
         acks: Acks,
         since: Instant,
     ) -> Self {
         let next_check = since + CHECK_INTERVAL;
         Patience {
-            broker,
+            appender,
             must_yield,
             acks,
             since,
@@ -73,7 +73,7 @@ impl<'a> Patience<'a> {
         loop {
             // The event may have happened during the check, so it is polled once more.
             let next = until.min(self.next_check);
-            match self.broker.shard().timeout_at(next, &mut event).await {
+            match self.appender.shard.timeout_at(next, &mut event).await {
                 Ok(result) => return Some(result),
                 Err(_) if next == until || self.gives_way => return None,
                 Err(_) => self.check(cause),
@@ -82,11 +82,12 @@ impl<'a> Patience<'a> {
     }
 
     fn check(&mut self, cause: Cause<'_>) {
-        let (broker, now) = (self.broker, self.broker.shard().now());
+        let Appender { shard, backlog, .. } = self.appender;
+        let now = shard.now();
         let is_stalled = match cause {
             Cause::Partition(partition) => {
-                broker.backlog().note_waiting(&partition.borrow(), self.acks, now);
-                broker.backlog().is_stalled(&partition.borrow(), self.acks, now)
+                backlog.note_waiting(&partition.borrow(), self.acks, now);
+                backlog.is_stalled(&partition.borrow(), self.acks, now)
             }
             Cause::Other => now >= self.since + STALL,
         };

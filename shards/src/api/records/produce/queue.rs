@@ -18,18 +18,19 @@ use net::phases::Timed;
 use net::produce::Reply;
 use net::wire::ProduceWriter;
 use net::{ApiKey, ConnectionContext, ErrorCode, LocalFuture, Request};
-use rt::{Instant, Sleep};
+use rt::{Instant, Shard, Sleep};
 use wal::GroupId;
 
-use super::append::{append_all, conclude, start, Started};
+use super::append::{conclude, Started};
 use super::check::{batches, track_failures, Checked, Checks};
 use super::patience::CHECK_INTERVAL;
-use super::{PartitionAnswer, PartitionRequest};
+use super::{append_all, appender, start, PartitionAnswer, PartitionRequest};
 use crate::api::quotas;
 use crate::api::records::current_leaders::{
     awaits_successor, CurrentLeaders, SUCCESSOR_INTERVAL, SUCCESSOR_WAIT_MAX,
 };
 use crate::api::scatter::Scatter;
+use crate::shard::stats::Stats;
 use crate::shard::Broker;
 
 /// The maximum capacity that an empty list keeps.
@@ -127,9 +128,9 @@ impl Queue {
             elsewhere: None,
         };
         if pending.batches == 0 {
-            warn_of_empty(broker, request);
+            warn_of_empty(broker.shard(), broker.stats(), request);
         }
-        let checks = Checks::new(broker, request, body, all.clock.1);
+        let checks = Checks::new(broker.options(), request, body, all.clock.1);
         let mut checked = std::mem::take(&mut all.checked);
         checked.reserve(pending.batches);
         broker
@@ -179,7 +180,7 @@ impl InFlight {
         let (broker, first) = (&self.broker, self.batches.len());
         let (mut scatter, mut has_failure) = (None::<Scatter<_, _>>, false);
         for ((topic, data), checked) in batches(body).zip(&mut checked) {
-            has_failure |= track_failures(broker, topic, data, checked);
+            has_failure |= track_failures(broker.early_failures(), topic, data, checked);
         }
         request.throttle_time_ms = request.throttle_time_ms.max(self.slow_down(&checked));
         // Nothing in the request precedes the first batch, so all its waits are its own.
@@ -260,7 +261,9 @@ impl InFlight {
             request.elsewhere = None;
         }
         let lacks_leader = |batch: &PendingBatch| match &batch.progress {
-            Progress::Answered(answer) => awaits_successor(&self.broker, answer.error, batch.group),
+            Progress::Answered(answer) => {
+                awaits_successor(self.broker.cluster(), answer.error, batch.group)
+            }
             _ => false,
         };
         while self.batches.range(..request.batches).any(lacks_leader) {
@@ -302,7 +305,8 @@ impl InFlight {
                 _ => Reply::Close { reason: "a produce with acks=0 failed" },
             };
         }
-        let mut leaders = CurrentLeaders::new(&self.broker, &self.context);
+        let mut leaders =
+            CurrentLeaders::new(self.broker.cluster(), self.broker.options(), &self.context);
         let mut writer = ProduceWriter::new(response, request.version, request.topics);
         for (name, id, count) in topics {
             let partitions = answers.by_ref().take(count).map(|(partition, group, answer)| {
@@ -318,8 +322,8 @@ impl InFlight {
 
 /// The response cannot carry an error, so the log is the only place to tell.
 #[cold]
-fn warn_of_empty(broker: &Broker, request: &Request) {
-    if broker.stats().should_warn_of_empty_produce(broker.shard().now()) {
+fn warn_of_empty(shard: &Shard, stats: &Stats, request: &Request) {
+    if stats.should_warn_of_empty_produce(shard.now()) {
         tracing::warn!(
             peer = %request.context.peer,
             client_id = ?request.client_id.as_deref().unwrap_or_default(),
@@ -342,7 +346,8 @@ impl Progress {
             // does one behind a request that takes long, or a stall of its partition would go unnoticed.
             Ok(started) if started.is_timed() || is_held_up => {
                 let own = broker.clone();
-                let concluding = async move { conclude(&own, group, Ok(started), at).await };
+                let concluding =
+                    async move { conclude(&appender(&own), group, Ok(started), at).await };
                 Progress::Concluding(Box::pin(broker.shard().spawn(concluding)))
             }
             Ok(started) => Progress::Started(group, started),
@@ -357,7 +362,9 @@ impl Progress {
         at: Instant,
     ) -> Progress {
         let broker = broker.clone();
-        Progress::Concluding(Box::pin(async move { conclude(&broker, group, started, at).await }))
+        Progress::Concluding(Box::pin(async move {
+            conclude(&appender(&broker), group, started, at).await
+        }))
     }
 
     /// Ready when this shard has nothing more to do for the batch.
@@ -369,7 +376,7 @@ impl Progress {
         context: &mut Context<'_>,
     ) -> Poll<()> {
         if let Progress::Started(group, started) = self {
-            match started.poll_success(broker, *group, context) {
+            match started.poll_success(broker.stats(), *group, context) {
                 Poll::Ready(Some(answer)) => {
                     *self = Progress::Answered(answer);
                     return Poll::Ready(());

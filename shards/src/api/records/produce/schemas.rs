@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::batch::Batch;
 use net::{ConnectionContext, ErrorCode};
-use rt::{Either, Instant};
+use rt::{Either, Instant, Shard};
 
 use crate::metrics::violations::{self, Client};
 use crate::partition::validation::{Effort, Refused};
@@ -34,8 +34,8 @@ pub(super) struct Patience<'a> {
 }
 
 impl Patience<'_> {
-    pub(crate) fn has_ended(self, broker: &Broker) -> bool {
-        broker.shard().now() >= self.deadline
+    pub(crate) fn has_ended(self, shard: &Shard) -> bool {
+        shard.now() >= self.deadline
             || self.context.is_some_and(|it| it.retry_order().is_abandoned())
     }
 }
@@ -136,7 +136,7 @@ async fn judge(
     let validator =
         topic.validator(broker.features()).ok_or("this build has no schema registry")?;
     let ended = async {
-        while !patience.has_ended(broker) {
+        while !patience.has_ended(broker.shard()) {
             broker
                 .shard()
                 .sleep_until(patience.deadline.min(broker.shard().now() + WATCH_INTERVAL))
