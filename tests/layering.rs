@@ -54,7 +54,17 @@ const EDGES: &[(&str, &[&str])] = &[
     ("shards/registry", &["rt", "wal", "net", "schemas", "shards"]),
     (
         "console",
-        &["rt", "security", "net", "replication", "shards", "record-text", "client", "admin", "registry"],
+        &[
+            "rt",
+            "security",
+            "net",
+            "replication",
+            "shards",
+            "record-text",
+            "client",
+            "admin",
+            "registry",
+        ],
     ),
     ("bootstrap/founding", &["wal"]),
     ("bootstrap/gossip", &["rt", "wal"]),
@@ -83,7 +93,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("net/record-text", &["net"]),
     ("shards/schemas", &[]),
     ("perf", &["net", "rt", "security", "requests"]),
-    ("perf/hosts", &["rt", "net", "shards", "bootstrap", "requests"]),
+    ("perf/hosts", &["perf", "rt", "net", "shards", "bootstrap", "requests"]),
     ("tests/requests", &["client", "net"]),
     ("tests/differential", &[]),
     ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "backup", "bootstrap", "schemas"]),
@@ -356,6 +366,51 @@ fn the_store_is_the_bottom_of_the_log_and_alone_reads_segments() {
         };
         for (at, text) in banned.iter().flat_map(|text| code.match_indices(text)) {
             problems.push(format!("{name}:{}: {text}", line_of(&code, at)));
+        }
+    }
+    report(problems);
+}
+
+/// The files of `shards/src` that take parts of a shard, and never the whole `Broker`.
+const WITHOUT_BROKER: &[&str] = &[
+    // The data path.
+    "api/diagnosis/samples.rs",
+    "api/records/current_leaders.rs",
+    "api/records/fetch/slots.rs",
+    "api/records/produce/append.rs",
+    "api/records/produce/patience.rs",
+    // Background tasks and metrics.
+    "cluster/healing/failed_reads.rs",
+    "metrics/activity.rs",
+    "metrics/expiry.rs",
+    "shard/disks/moves.rs",
+    "shard/disks/probe.rs",
+    "shard/expiries.rs",
+    "shard/leaders/announcements.rs",
+    "shard/leaders/drain.rs",
+    "shard/leaders/failover.rs",
+    "shard/leaders/hand_over.rs",
+    "shard/leaders/pulse.rs",
+    // The parts themselves.
+    "shard/cluster_view.rs",
+    "shard/disks/directories.rs",
+    "shard/metadata_cache.rs",
+    "shard/nodes/view.rs",
+    "shard/pools.rs",
+    "shard/replicas/partition_table.rs",
+    "shard/shutdown.rs",
+];
+
+#[test]
+fn code_that_takes_parts_does_not_name_the_broker() {
+    let mut problems = Vec::new();
+    for file in WITHOUT_BROKER {
+        for (name, source) in sources(|name| name.strip_prefix("shards/src/") == Some(*file)) {
+            let code = shipped(&source);
+            let mut words = code.split(|it: char| !it.is_alphanumeric() && it != '_');
+            if words.any(|word| word == "Broker") {
+                problems.push(format!("{name} names `Broker`: pass it the parts that it needs"));
+            }
         }
     }
     report(problems);
