@@ -39,13 +39,16 @@ pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
 /// it is, because PEM and DER may be joined in one file.
 pub(crate) fn pem_or_binary(path: &Path) -> io::Result<Vec<u8>> {
     const BEGIN: &str = "-----BEGIN ";
+    /// How each attribute of an issuer's name begins in DER: the object identifier 2.5.4.
+    const NAME_ATTRIBUTE: &[u8] = b"\x06\x03\x55\x04";
     let bytes = binary(path)?;
     let text = decode(&bytes);
     if bytes.iter().take(2).any(|byte| *byte == 0) && text.replace('\0', "").contains(BEGIN) {
         return Err(invalid(format!("line 1 {NUL_ADVICE}")));
     }
-    // Decoding would hide a block that was appended in ASCII, such as a revocation list.
-    let is_utf_16 = text.contains(BEGIN) && !String::from_utf8_lossy(&bytes).contains(BEGIN);
+    // Decoding would hide what was appended in ASCII or DER, such as a revocation list.
+    let has = |sign: &[u8]| bytes.windows(sign.len()).any(|window| window == sign);
+    let is_utf_16 = text.contains(BEGIN) && !has(BEGIN.as_bytes()) && !has(NAME_ATTRIBUTE);
     Ok(if is_utf_16 { text.into_bytes() } else { bytes })
 }
 
@@ -161,8 +164,10 @@ mod tests {
         for order in [u16::to_le_bytes, u16::to_be_bytes] {
             let marked = utf_16(&format!("\u{feff}{pem}"), order);
             assert_eq!(opened(&marked).unwrap(), pem.as_bytes());
-            let joined = [&marked[..], pem.as_bytes()].concat();
-            assert_eq!(opened(&joined).unwrap(), joined);
+            for appended in [pem.as_bytes(), b"\x30\x09\x06\x03\x55\x04\x03\x0c\x02CA"] {
+                let joined = [&marked[..], appended].concat();
+                assert_eq!(opened(&joined).unwrap(), joined);
+            }
             assert!(opened(&marked[2..]).unwrap_err().to_string().contains("save the file as"));
         }
     }
