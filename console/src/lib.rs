@@ -22,7 +22,8 @@ use std::rc::Rc;
 
 use net::http::site::Site;
 use rt::Shard;
-use shards::shard::feature::{Call, Feature};
+use shards::shard::feature::Feature;
+use shards::shard::rpc::RpcHandler;
 use shards::{Broker, META_SHARD};
 
 pub use http::waiting::site as waiting_site;
@@ -96,18 +97,18 @@ impl Feature for State {
     }
 
     #[inline(never)]
-    fn calls(&self) -> &'static [Call] {
-        shards::calls! { broker, question;
-            nodes::CALL, Meta => nodes::answer(Console::of(broker), question).await;
-            nodes::BULK_CALL, Meta => nodes::answer(Console::of(broker), question).await;
+    fn rpcs(&self) -> &'static [RpcHandler] {
+        shards::rpcs! { broker;
+            nodes::CALL, Meta, request => nodes::answer(Console::of(broker), request).await;
+            nodes::BULK_CALL, Meta, request => nodes::answer(Console::of(broker), request).await;
         }
     }
 
     #[inline(never)]
-    fn distrusted_calls(&self) -> &'static [Call] {
-        shards::calls! { broker, question;
-            nodes::CALL, Meta => nodes::answer_distrusted(Console::of(broker), question).await;
-            nodes::BULK_CALL, Meta => nodes::answer_distrusted(Console::of(broker), question).await;
+    fn distrusted_rpcs(&self) -> &'static [RpcHandler] {
+        shards::rpcs! { broker;
+            nodes::CALL, Meta, request => nodes::answer_distrusted(Console::of(broker), request).await;
+            nodes::BULK_CALL, Meta, request => nodes::answer_distrusted(Console::of(broker), request).await;
         }
     }
 }

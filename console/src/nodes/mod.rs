@@ -1,9 +1,6 @@
 //! What the consoles of two nodes ask each other, from shard 0 to shard 0.
 //!
-//! ```text
-//! call 16, 0x8006  question: kind u8, then a protobuf message
-//!                  answer:   0, then a protobuf message | 1, then an error
-//! ```
+//! Two RPCs carry all kinds of requests, each as a [`Tagged`] message.
 //! A node whose console is off refuses these calls, and an older release those that it lacks. Then
 //! answers say what they lack, so no format level is needed. Fields may be added, but never changed.
 
@@ -15,12 +12,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use prost::Message;
 use replication::{CallError, Place};
 use rt::Semaphore;
 use shards::api::Admin;
 use shards::metadata::{GroupId, NodeId};
+use shards::shard::rpc::{Malformed, Reader, Rpc, RpcError, RpcId, Wire};
 use shards::{Broker, META_SHARD};
 
 use crate::access::AboutSession;
@@ -29,9 +27,9 @@ use crate::observe::{groups::AboutGroup, positions::AboutOffsets};
 use crate::observe::{report::AboutNode, traffic::AboutTraffic};
 use crate::Console;
 
-/// The kinds of the calls: with short bodies, and with long ones.
-pub(crate) const CALL: u16 = 16;
-pub(crate) const BULK_CALL: u16 = 0x8006;
+/// For short messages, and for long ones.
+pub(crate) const CALL: Rpc<Tagged, Tagged> = Rpc::binary(RpcId::Console);
+pub(crate) const BULK_CALL: Rpc<Tagged, Tagged> = Rpc::binary(RpcId::ConsoleBulk);
 
 /// Calls to one node at a time. Most slots of a link stay free for replicas and transactions.
 const CALLS_MAX: u64 = 64;
@@ -61,9 +59,9 @@ pub(crate) trait Question: Message + Default {
     async fn answer(self, console: &Console) -> Result<Self::Answer>;
 }
 
-/// By node and kind of call.
+/// By node, and whether they are for [`BULK_CALL`].
 #[derive(Default)]
-pub(crate) struct Slots(RefCell<BTreeMap<(NodeId, u16), Rc<Semaphore>>>);
+pub(crate) struct Slots(RefCell<BTreeMap<(NodeId, bool), Rc<Semaphore>>>);
 
 /// The node that leads a partition, unless it is down.
 pub(crate) fn leader(broker: &Broker, group: GroupId) -> Option<NodeId> {
@@ -82,13 +80,13 @@ pub(crate) async fn ask<Q: Question>(
     if !is_public(Q::KIND as u8) && console.broker.options().security.is_distrusted() {
         return Err(unprotected());
     }
-    let body = tagged(Q::KIND as u8, &question);
-    let mut answer = call(console, node, body, question.is_bulky(), Q::PATIENCE).await?;
-    let decoded = match answer.try_get_u8() {
-        Ok(0) => Q::Answer::decode(answer).map(Ok),
-        _ => Error::decode(answer).map(Err),
+    let body = Tagged::new(Q::KIND as u8, &question);
+    let answer = call(console, node, body, question.is_bulky(), Q::PATIENCE).await?;
+    let decoded = match answer.tag() {
+        Some(0) => answer.message().map(Ok),
+        _ => answer.message().map(Err),
     };
-    decoded.unwrap_or_else(|_| Err(Error::malformed_answer()))
+    decoded.unwrap_or_else(|| Err(Error::malformed_answer()))
 }
 
 /// Asks all nodes at once.
@@ -104,20 +102,23 @@ pub(crate) async fn ask_all<Q: Question + Clone>(
 async fn call(
     console: &Console,
     node: NodeId,
-    body: Bytes,
+    body: Tagged,
     is_bulky: bool,
     patience: Duration,
-) -> Result<Bytes> {
+) -> Result<Tagged> {
     let nodes = console.broker.nodes();
     let network = nodes.network().filter(|_| nodes.is_alive(node));
     let network = network.ok_or_else(|| failure(node, CallError::Unreachable(node)))?;
-    let (kind, max) = if is_bulky { (BULK_CALL, BULK_CALLS_MAX) } else { (CALL, CALLS_MAX) };
+    let (rpc, max) = if is_bulky { (BULK_CALL, BULK_CALLS_MAX) } else { (CALL, CALLS_MAX) };
     let new = || Rc::new(Semaphore::new(max));
-    let slots = console.slots.0.borrow_mut().entry((node, kind)).or_insert_with(new).clone();
+    let slots = console.slots.0.borrow_mut().entry((node, is_bulky)).or_insert_with(new).clone();
     let slot = console.shard().timeout(patience, slots.acquire(1)).await;
     let _slot = slot.map_err(|_| Error::busy())?;
-    let answer = network.call(node, Place::Shard(META_SHARD), kind, body, patience).await;
-    answer.map_err(|error| failure(node, error))
+    let answer = rpc.send(network, node, Place::Shard(META_SHARD), &body, patience).await;
+    answer.map_err(|error| match error {
+        RpcError::Transport(error) => failure(node, error),
+        RpcError::Malformed(_) => Error::malformed_answer(),
+    })
 }
 
 fn failure(node: NodeId, error: CallError) -> Error {
@@ -149,16 +150,16 @@ fn unprotected() -> Error {
 }
 
 /// Answers a node that has proved less than clients must.
-pub(crate) async fn answer_distrusted(console: Console, question: Bytes) -> Option<Bytes> {
-    match is_public(*question.first()?) {
+pub(crate) async fn answer_distrusted(console: Console, question: Tagged) -> Option<Tagged> {
+    match is_public(question.tag()?) {
         true => answer(console, question).await,
-        false => Some(tagged(1, &unprotected())),
+        false => Some(Tagged::new(1, &unprotected())),
     }
 }
 
 /// Answers another node. None refuses the question.
-pub(crate) async fn answer(console: Console, mut question: Bytes) -> Option<Bytes> {
-    let kind = question.try_get_u8().ok()?;
+pub(crate) async fn answer(console: Console, question: Tagged) -> Option<Tagged> {
+    let kind = question.tag()?;
     macro_rules! one_of {
         ($($question:ty),*) => {$(
             if kind == <$question>::KIND as u8 {
@@ -178,13 +179,56 @@ pub(crate) async fn answer(console: Console, mut question: Bytes) -> Option<Byte
     None
 }
 
-async fn answer_as<Q: Question>(console: &Console, question: Bytes) -> Option<Bytes> {
-    let answer = Q::decode(question).ok()?.answer(console).await;
-    Some(answer.map_or_else(|error| tagged(1, &error), |answer| tagged(0, &answer)))
+async fn answer_as<Q: Question>(console: &Console, question: Tagged) -> Option<Tagged> {
+    let answer = question.message::<Q>()?.answer(console).await;
+    Some(answer.map_or_else(|error| Tagged::new(1, &error), |answer| Tagged::new(0, &answer)))
 }
 
-fn tagged(tag: u8, message: &impl Message) -> Bytes {
-    let mut bytes = vec![tag];
-    message.encode(&mut bytes).expect("a vector grows");
-    bytes.into()
+/// A tag u8, then a Protocol Buffers message. The tag of a request is its [`Kind`]. That of a response is 0, or 1 if
+/// the message is an [`Error`].
+pub(crate) struct Tagged(Bytes);
+
+impl Tagged {
+    fn new(tag: u8, message: &impl Message) -> Tagged {
+        let mut bytes = vec![tag];
+        message.encode(&mut bytes).expect("a vector grows");
+        Tagged(bytes.into())
+    }
+
+    fn tag(&self) -> Option<u8> {
+        self.0.first().copied()
+    }
+
+    fn message<M: Message + Default>(self) -> Option<M> {
+        M::decode(self.0.slice(self.0.len().min(1)..)).ok()
+    }
+}
+
+impl Wire for Tagged {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> std::result::Result<Self, Malformed> {
+        Ok(Tagged(reader.rest()))
+    }
+
+    fn to_bytes(&self) -> Bytes {
+        self.0.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_follows_its_tag() {
+        let error = Error { status: 7, ..Error::default() };
+        let tagged = Tagged::new(1, &error);
+        assert_eq!(tagged.to_bytes()[..], [1, 0x08, 7]);
+        assert_eq!(tagged.tag(), Some(1));
+        assert_eq!(tagged.message(), Some(error));
+        assert_eq!(Tagged(Bytes::new()).tag(), None);
+    }
 }

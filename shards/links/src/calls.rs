@@ -1,43 +1,39 @@
-//! The calls between nodes. Requests and responses are JSON.
-//!
-//! ```text
-//! call 0x8008  order    an operator's request, for the controller (`http.rs`)
-//! call 0x8009  report   how far the partitions of a link are; it also closes those that are promoted (`copy/report.rs`)
-//! call 0x800a  offsets  for a coordinator, after the fields of `leader_calls` (`control/groups.rs`)
-//! call 0x800b  probe    why the node cannot reach the brokers of a source, if it cannot
-//! call 0x800e  space    the bytes that new replicas can use on the node
-//! ```
+//! The RPCs of links, and their handlers. Requests and responses are JSON.
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use replication::Place;
-use serde::de::DeserializeOwned;
-use serde::Serialize;
 use shards::metadata::NodeId;
-use shards::shard::feature::Call;
-use shards::{Broker, META_SHARD};
+use shards::shard::leader_calls::LeaderRpc;
+use shards::shard::rpc::{Rpc, RpcHandler, RpcId};
+use shards::Broker;
 
-use crate::control::{coordinator, orders};
-use crate::copy::report;
+use crate::control::coordinator::{self, Copy, Outcome};
+use crate::control::orders;
+use crate::copy::report::{self, Question, Report};
+use crate::http::{Order, Refusal};
 use crate::source;
 
-pub(crate) const ORDER: u16 = 0x8008;
-pub(crate) const REPORT: u16 = 0x8009;
-pub(crate) const OFFSETS: u16 = 0x800a;
-pub(crate) const PROBE: u16 = 0x800b;
-pub(crate) const SPACE: u16 = 0x800e;
+/// An operator's request, for the controller. The response has the body of the HTTP response.
+pub(crate) const ORDER: Rpc<Order, Result<String, Refusal>> = Rpc::json(RpcId::LinkChange);
+/// How far the partitions of a link are. It also closes those that are promoted.
+pub(crate) const REPORT: Rpc<Question, Vec<Report>> = Rpc::json(RpcId::LinkReport);
+/// To the coordinator of the groups.
+pub(crate) const OFFSETS: LeaderRpc<Vec<Copy>, Vec<Outcome>> = Rpc::json(RpcId::LinkOffsets);
+/// The request has the name of a link and the id of its source. The response says why the node cannot reach it, if so.
+pub(crate) const PROBE: Rpc<(String, String), Option<String>> = Rpc::json(RpcId::LinkProbe);
+/// The bytes that new replicas can use on the node.
+pub(crate) const SPACE: Rpc<(), u64> = Rpc::json(RpcId::LinkSpace);
 
-pub(crate) const CALLS: &[Call] = shards::calls! { broker, body;
-    ORDER, Meta => Some(encode(&orders::carry_out(&broker, &decode(&body)?).await));
-    REPORT, Meta => Some(encode(&report::of_node(&broker, decode(&body)?).await));
-    OFFSETS, Any => coordinator::respond(&broker, &body).await;
-    PROBE, Meta => Some(encode(&source::probe(&broker, decode(&body)?).await.err()));
-    SPACE, Meta => Some(encode(&free_bytes(&broker, decode(&body)?).await?));
+pub(crate) const HANDLERS: &[RpcHandler] = shards::rpcs! { broker;
+    ORDER, Meta, order => Some(orders::carry_out(&broker, &order).await);
+    REPORT, Meta, request => Some(report::of_node(&broker, request).await);
+    OFFSETS, Any, (home, copies) => Some(coordinator::respond(&broker, &home, copies).await);
+    PROBE, Meta, request => Some(source::probe(&broker, request).await.err());
+    SPACE, Meta, () => free_bytes(&broker).await;
 };
 
 /// Replicas are spread over the data directories, so the fullest one sets the limit.
-async fn free_bytes(broker: &Broker, (): ()) -> Option<u64> {
+async fn free_bytes(broker: &Broker) -> Option<u64> {
     let options = broker.options();
     let least = broker.directories().least_space().await.ok()?.available_bytes;
     Some(
@@ -46,43 +42,15 @@ async fn free_bytes(broker: &Broker, (): ()) -> Option<u64> {
     )
 }
 
-pub(crate) fn encode(value: &impl Serialize) -> Bytes {
-    serde_json::to_vec(value).expect("the keys of all maps are strings").into()
-}
-
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    serde_json::from_slice(bytes).ok()
-}
-
-/// Calls shard 0 of any node, also of this one. `None` if it does not respond in time.
-pub(crate) async fn ask<T: DeserializeOwned>(
+/// Sends the request to all nodes that are alive, and leaves the others out of the result.
+pub(crate) async fn ask_all<Q, R>(
     broker: &Broker,
-    node: NodeId,
-    kind: u16,
-    request: &impl Serialize,
+    rpc: &Rpc<Q, R>,
+    request: &Q,
     patience: Duration,
-) -> Option<T> {
-    let body = encode(request);
-    let response = if node == broker.node_id() {
-        let respond = CALLS.iter().find(|call| call.kind == kind)?.respond;
-        let call = broker.call(META_SHARD, move |broker| respond(broker, body));
-        broker.shard().timeout(patience, call).await.ok()??
-    } else {
-        let network = broker.nodes().network()?;
-        network.call(node, Place::Shard(META_SHARD), kind, body, patience).await.ok()?
-    };
-    decode(&response)
-}
-
-/// The same with all nodes that are alive.
-pub(crate) async fn ask_all<T: DeserializeOwned>(
-    broker: &Broker,
-    kind: u16,
-    request: &impl Serialize,
-    patience: Duration,
-) -> Vec<(NodeId, Option<T>)> {
+) -> Vec<(NodeId, Option<R>)> {
     let mut nodes = Vec::from_iter(broker.image().brokers().map(|it| it.id));
     nodes.retain(|node| broker.nodes().is_alive(*node));
-    let one = async |node| (node, ask(broker, node, kind, request, patience).await);
+    let one = async |node| (node, rpc.send_to_node(broker, node, request, patience).await);
     rt::join_all(nodes.into_iter().map(one)).await
 }

@@ -67,7 +67,7 @@ async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpAnsw
             Some(_) => broker.leadership(META_GROUP).leader.ok_or_else(silent)?,
             None => broker.node_id(),
         };
-        let response = calls::ask(broker, controller, calls::ORDER, &order, PATIENCE).await;
+        let response = calls::ORDER.send_to_node(broker, controller, &order, PATIENCE).await;
         response.unwrap_or_else(|| Err::<String, Refusal>(silent()))
     };
     match asking.await {

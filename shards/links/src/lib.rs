@@ -17,8 +17,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use shards::shard::feature::{Call, Endpoint, Feature};
+use shards::shard::feature::{Endpoint, Feature};
 use shards::shard::health::Problem;
+use shards::shard::rpc::RpcHandler;
 use shards::shard::samples::Samples;
 use shards::{Broker, META_SHARD};
 use wal::GroupId;
@@ -56,8 +57,8 @@ impl Feature for Links {
     }
 
     #[inline(never)]
-    fn calls(&self) -> &'static [Call] {
-        calls::CALLS
+    fn rpcs(&self) -> &'static [RpcHandler] {
+        calls::HANDLERS
     }
 
     #[inline(never)]

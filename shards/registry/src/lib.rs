@@ -21,8 +21,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use shards::config::schema_rules::SchemaRules;
-use shards::shard::feature::{Call, Feature, StateTopic};
+use shards::shard::feature::{Feature, StateTopic};
 use shards::shard::health::Problem;
+use shards::shard::rpc::RpcHandler;
 use shards::shard::samples::Samples;
 use shards::shard::validators::Validator;
 use shards::{Broker, META_SHARD};
@@ -67,8 +68,8 @@ impl Feature for Registry {
     }
 
     #[inline(never)]
-    fn calls(&self) -> &'static [Call] {
-        log::leader::CALLS
+    fn rpcs(&self) -> &'static [RpcHandler] {
+        log::leader::HANDLERS
     }
 
     fn validator(&self, topic: &Arc<str>, rules: SchemaRules) -> Option<Box<dyn Validator>> {

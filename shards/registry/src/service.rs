@@ -22,7 +22,8 @@ use shards::Broker;
 
 use crate::decoder::Decoder;
 use crate::error::{Code, Error, Result};
-use crate::log::follower::{self, Appended, Follower, Place};
+use crate::log::follower::{self, Follower, Place};
+use crate::log::Appended;
 use crate::names::{self, Visible};
 use crate::routes::{self, Call, Freshness, Kind, Outcome, Route};
 use crate::validation::guarded;

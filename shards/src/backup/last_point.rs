@@ -4,28 +4,26 @@
 //! stop too, so each one asks. The controller first holds the writes that no later point could copy
 //! (`bucket/hold.rs`), and one consistent point serves them all. A stop never waits beyond its deadline.
 //!
-//! ```text
-//! call 34  last point  the stopping node i32; answer: 0 written | 1 not consistent or not written | 2 not the controller
-//! ```
-//! Releases before 0.8.0 refuse this call, and the node then stops without a point.
+//! Releases before 0.8.0 reject that RPC, and the node then stops without a point.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering::SeqCst};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use metadata::{NodeId, META_GROUP};
 use replication::{CallError, Place};
 use rt::local::oneshot;
 use rt::{Either, Instant};
-use wal::Fields;
 
 use super::bucket::hold::{self, Stage};
 use super::bucket::{calls, Bucket};
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcError, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 
-pub(crate) const LAST_POINT: u16 = 34;
+/// The request names the stopping node.
+pub(super) const LAST_POINT: Rpc<NodeId, Response> =
+    Rpc::binary_with_exact_response(RpcId::LastRestorePoint);
 
 /// These outlast an election and the loading of a coordinator, which make a point inconsistent.
 const ATTEMPTS_MAX: u32 = 8;
@@ -35,10 +33,24 @@ const CALL_PATIENCE: Duration = Duration::from_secs(10);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Response {
+pub(super) enum Response {
     Written = 0,
     Failed = 1,
     NotController = 2,
+}
+
+impl Wire for Response {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.push(*self as u8);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(match reader.read::<u8>()? {
+            0 => Response::Written,
+            1 => Response::Failed,
+            _ => Response::NotController,
+        })
+    }
 }
 
 /// Why a node stops without its point.
@@ -136,25 +148,21 @@ async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoPoint> {
     let Some((controller, network)) = controller.zip(broker.nodes().network()) else {
         return Ok(request(bucket, own).await);
     };
-    let question = Bytes::copy_from_slice(&own.0.to_le_bytes());
-    let call =
-        network.call(controller, Place::Shard(META_SHARD), LAST_POINT, question, CALL_PATIENCE);
-    match call.await.as_deref() {
-        Ok([code]) if *code == Response::Written as u8 => Ok(Response::Written),
-        Ok([code]) if *code == Response::Failed as u8 => Ok(Response::Failed),
-        Err(CallError::Refused(_)) => Err(NoPoint::Refused),
-        _ => Ok(Response::NotController),
+    match LAST_POINT.send(network, controller, Place::Shard(META_SHARD), &own, CALL_PATIENCE).await
+    {
+        Ok(response) => Ok(response),
+        Err(RpcError::Transport(CallError::Refused(_))) => Err(NoPoint::Refused),
+        Err(_) => Ok(Response::NotController),
     }
 }
 
-pub(super) async fn respond(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+pub(super) async fn respond(broker: &Broker, node: NodeId) -> Option<Response> {
     let bucket = broker.bucket().filter(|it| it.is_started.get())?;
-    let node = NodeId(Fields::new(question).i32().ok()?);
     // A request that outlived its node would hold that node's partitions after a restart.
     let has_gone = wait_until(broker, || !broker.nodes().is_alive(node));
     match rt::either(request(bucket, node), has_gone).await {
-        Either::Left(response) => Some(vec![response as u8].into()),
-        Either::Right(()) => Some(vec![Response::Failed as u8].into()),
+        Either::Left(response) => Some(response),
+        Either::Right(()) => Some(Response::Failed),
     }
 }
 
@@ -235,5 +243,19 @@ impl Served {
         for request in self.requests {
             let _ = request.sender.send(response);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        LAST_POINT.request.assert_bytes(&NodeId(2), "02000000");
+        LAST_POINT.response.assert_bytes(&Response::Written, "00");
+        LAST_POINT.response.assert_bytes(&Response::Failed, "01");
+        LAST_POINT.response.assert_bytes(&Response::NotController, "02");
+        assert!(LAST_POINT.response.read("00 00").is_err());
     }
 }

@@ -20,8 +20,9 @@ mod restored_users;
 use std::time::Duration;
 
 use self::bucket::{fill, scrub, tiering, view, Bucket};
-use crate::shard::feature::{Archive, Call, Endpoint, Feature};
+use crate::shard::feature::{Archive, Endpoint, Feature};
 use crate::shard::health::{Kind, Problem};
+use crate::shard::rpc::RpcHandler;
 use crate::shard::samples::Samples;
 use crate::shard::{Broker, META_SHARD};
 pub use http::overview;
@@ -53,8 +54,8 @@ impl Feature for Backup {
     }
 
     #[inline(never)]
-    fn calls(&self) -> &'static [Call] {
-        bucket::calls::CALLS
+    fn rpcs(&self) -> &'static [RpcHandler] {
+        bucket::calls::HANDLERS
     }
 
     #[inline(never)]

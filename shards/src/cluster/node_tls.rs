@@ -6,15 +6,14 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use metadata::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::shard::nodes::json_calls::{self, ask};
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
-/// The kind of the call. Its request lists the node ids with which to try TLS.
-pub(crate) const NODE_TLS: u16 = 68;
+/// The request lists the node ids with which to try TLS.
+pub(crate) const NODE_TLS: Rpc<Vec<i32>, Node> = Rpc::json(RpcId::NodeTls);
 /// The mode of a node without a certificate.
 pub const OFF: &str = "off";
 /// It outlasts the time limits of one connection attempt, whose error says more than silence.
@@ -50,20 +49,18 @@ pub(crate) async fn of_members(broker: &Broker) -> Progress {
 }
 
 async fn ask_members(broker: &Broker, tested: &[i32]) -> Vec<Node> {
+    let tested = tested.to_vec();
     let one = async |node: NodeId| {
-        let response = ask(broker, node, NODE_TLS, &tested, PATIENCE).await;
+        let response = NODE_TLS.send_if_alive(broker, node, &tested, PATIENCE).await;
         response.unwrap_or(Node { node_id: node.0, mode: None, failures: Vec::new() })
     };
     rt::join_all(Vec::from_iter(broker.image().members().map(|it| one(it.node)))).await
 }
 
-pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
-    json_calls::respond(body, async |tested: Vec<i32>| {
-        let mode = broker.options().security.node_mode().map_or(OFF, |it| it.name());
-        let failures = failures(broker, &tested).await;
-        Some(Node { node_id: broker.node_id().0, mode: Some(mode.to_owned()), failures })
-    })
-    .await
+pub(crate) async fn respond(broker: &Broker, tested: &[i32]) -> Node {
+    let mode = broker.options().security.node_mode().map_or(OFF, |it| it.name());
+    let failures = failures(broker, tested).await;
+    Node { node_id: broker.node_id().0, mode: Some(mode.to_owned()), failures }
 }
 
 async fn failures(broker: &Broker, tested: &[i32]) -> Vec<String> {

@@ -11,12 +11,12 @@ use metadata::{Command, NodeId, POLICY_LEVEL};
 
 use crate::cluster::membership::decides;
 use crate::cluster::protection::{self, Enforcement, ENFORCEMENT};
-use crate::shard::feature::{Call, Feature};
-use crate::shard::nodes::json_calls::{ask, respond};
+use crate::shard::feature::Feature;
+use crate::shard::rpc::{Rpc, RpcHandler, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
-/// The kind of the call that asks whether a node has the strict profile.
-const PROFILE: u16 = 65;
+/// Whether a node has the strict profile.
+const PROFILE: Rpc<(), bool> = Rpc::json(RpcId::Profile);
 const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) struct Profiles;
@@ -28,17 +28,17 @@ impl Feature for Profiles {
         }
     }
 
-    fn calls(&self) -> &'static [Call] {
-        crate::calls! { broker, body;
-            PROFILE, Meta => respond(&body, async |()| Some(broker.profile().fits_strict_cluster)).await;
-            ENFORCEMENT, Meta => respond(&body, async |()| Some(Enforcement::of(&broker.options().security))).await;
+    fn rpcs(&self) -> &'static [RpcHandler] {
+        crate::rpcs! { broker;
+            PROFILE, Meta, () => Some(broker.profile().fits_strict_cluster);
+            ENFORCEMENT, Meta, () => Some(Enforcement::of(&broker.options().security));
         }
     }
 }
 
 /// Whether each member has the strict profile. None if it does not respond, or runs an older release.
 pub(crate) async fn of_members(broker: &Broker) -> Vec<(NodeId, Option<bool>)> {
-    let one = async |node| (node, ask(broker, node, PROFILE, &(), INTERVAL).await);
+    let one = async |node| (node, PROFILE.send_if_alive(broker, node, &(), INTERVAL).await);
     rt::join_all(Vec::from_iter(broker.image().members().map(|it| one(it.node)))).await
 }
 
@@ -47,8 +47,8 @@ async fn follow(broker: Broker) {
         if let Some(step) = next_step(&broker).await {
             // The next round repeats it if it fails.
             if broker.submit(Command::Policy(step)).await.is_ok() {
-                let state = broker.image().policy().strictness;
-                tracing::info!(target: "audit", "the cluster's strictness is now {state:?}");
+                let state = broker.image().policy().strictness.name();
+                tracing::info!(target: "audit", "the cluster's strictness is now {state}");
             }
         }
         if let Some(step) = protection::next_step(&broker).await {

@@ -12,11 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::membership::decides;
 use crate::config::SecurityOptions;
-use crate::shard::nodes::json_calls::ask;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
-/// The kind of the call that asks for a node's [`Enforcement`].
-pub(super) const ENFORCEMENT: u16 = 74;
+pub(super) const ENFORCEMENT: Rpc<(), Enforcement> = Rpc::json(RpcId::Enforcement);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What one node demands of its clients.
@@ -86,7 +85,7 @@ pub(crate) async fn exposure(broker: &Broker, old: &Image) -> Option<String> {
 
 /// None for a member that does not respond, or runs an older release.
 async fn of_members(broker: &Broker) -> Vec<(NodeId, Option<Enforcement>)> {
-    let one = async |node| (node, ask(broker, node, ENFORCEMENT, &(), TIMEOUT).await);
+    let one = async |node| (node, ENFORCEMENT.send_if_alive(broker, node, &(), TIMEOUT).await);
     rt::join_all(Vec::from_iter(broker.image().members().map(|it| one(it.node)))).await
 }
 

@@ -5,10 +5,6 @@
 //!
 //! Prometheus sees only what a counter gains between two scrapes. So the rest also counts what a client
 //! has used before the first scrape of its series, and after the last one. All rates together are then right.
-//!
-//! ```text
-//! call 0x8010  response: the ClientLoads of the node as JSON
-//! ```
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -22,10 +18,10 @@ use serde::{Deserialize, Serialize};
 use super::monitoring::Monitoring;
 use super::{Kind, Labels, Samples};
 use crate::config::broker::parsed;
-use crate::shard::nodes::json_calls;
+use crate::shard::rpc::{silence, Rpc, RpcId};
 use crate::shard::Broker;
 
-pub(super) const CLIENTS: u16 = 0x8010;
+pub(super) const CLIENTS: Rpc<(), ClientLoads> = Rpc::json(RpcId::ClientLoads);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Rates cover the present period and the one before it.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -70,8 +66,8 @@ impl ClientLoad {
 pub async fn of_cluster(broker: &Broker) -> ClientLoads {
     let mut sums = BTreeMap::<Names, ClientLoad>::new();
     let mut notes = Vec::new();
-    for (node, loads) in json_calls::ask_all::<ClientLoads>(broker, CLIENTS, &(), TIMEOUT).await {
-        notes.extend(loads.is_none().then(|| json_calls::silence(node)));
+    for (node, loads) in CLIENTS.send_to_all(broker, &(), TIMEOUT).await {
+        notes.extend(loads.is_none().then(|| silence(node)));
         for load in loads.unwrap_or_default().clients {
             let sum = sums.entry((load.user, load.client_id)).or_default();
             sum.software.extend(load.software);

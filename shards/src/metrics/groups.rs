@@ -2,20 +2,16 @@
 //!
 //! Each partition of the offsets topic is read from its coordinator, page by page. So a group is
 //! found once even while its coordinator changes. On shard 0.
-//!
-//! ```text
-//! call 0x800f  request: a Page as JSON; response: a list of Group as JSON
-//! ```
 
 use std::time::Duration;
 
 use metadata::GroupId;
 use serde::{Deserialize, Serialize};
 
-use crate::shard::nodes::json_calls;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
-pub(super) const GROUPS: u16 = 0x800f;
+pub(super) const GROUPS: Rpc<Page, Vec<Group>> = Rpc::json(RpcId::GroupOffsets);
 const TIMEOUT: Duration = Duration::from_secs(2);
 const PAGE_GROUPS: usize = 32;
 
@@ -47,7 +43,7 @@ pub(crate) async fn of_partition(
     loop {
         let page =
             Page { raft_group: group.0, partition, after: all.last().map(|last| last.id.clone()) };
-        let some: Vec<Group> = json_calls::ask(broker, node, GROUPS, &page, TIMEOUT).await?;
+        let some = GROUPS.send_if_alive(broker, node, &page, TIMEOUT).await?;
         let is_last = some.len() < PAGE_GROUPS;
         all.extend(some);
         if is_last {

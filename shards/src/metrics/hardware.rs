@@ -4,11 +4,6 @@
 //! it. The test file loses its name before it gets any data, so the kernel frees it however the
 //! process ends. No stored file is opened. The test bypasses the I/O scheduler, because it measures
 //! the device. In each round of the network test, every node sends to one other node. On shard 0.
-//!
-//! ```text
-//! call 63      request: a Test as JSON; response: the node's Hardware as JSON
-//! call 0x8011  request: any bytes, which are discarded; the response is empty
-//! ```
 
 use std::cell::Cell;
 use std::io;
@@ -22,11 +17,12 @@ use serde::{Deserialize, Serialize};
 
 use super::monitoring::Monitoring;
 use crate::shard::broker::absolute;
-use crate::shard::nodes::json_calls;
+use crate::shard::rpc::{silence, Rpc, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
-pub(super) const TEST: u16 = 63;
-pub(super) const DISCARD: u16 = 0x8011;
+pub(super) const TEST: Rpc<Test, Hardware> = Rpc::json(RpcId::HardwareTest);
+/// The request is any bytes, which are discarded.
+pub(super) const DISCARD: Rpc<Bytes, ()> = Rpc::binary(RpcId::Discard);
 /// For the disks, and again for the network.
 pub const SECONDS_MAX: u64 = 20;
 const ROUND_MIN: Duration = Duration::from_millis(300);
@@ -84,10 +80,8 @@ pub(crate) async fn of_cluster(broker: &Broker, time: Duration) -> Hardware {
     let image = broker.image();
     let (nodes, down): (Vec<_>, Vec<_>) =
         image.brokers().map(|node| node.id).partition(|node| broker.nodes().is_alive(*node));
-    let mut all = Hardware {
-        notes: down.into_iter().map(json_calls::silence).collect(),
-        ..Hardware::default()
-    };
+    let mut all =
+        Hardware { notes: down.into_iter().map(silence).collect(), ..Hardware::default() };
     let of_round = (time / (nodes.len().max(2) as u32 - 1)).max(ROUND_MIN);
     for round in 0..nodes.len() {
         let tests = nodes.iter().enumerate().map(|(place, node)| {
@@ -110,8 +104,8 @@ async fn ask(broker: &Broker, node: NodeId, test: Test) -> Hardware {
     if node == broker.node_id() {
         return broker.call(META_SHARD, async move |broker| run(&broker, test).await).await;
     }
-    let response = json_calls::ask(broker, node, TEST, &test, test.time + 2 * GRACE).await;
-    response.unwrap_or_else(|| noted(json_calls::silence(node)))
+    let response = TEST.send_if_alive(broker, node, &test, test.time + 2 * GRACE).await;
+    response.unwrap_or_else(|| noted(silence(node)))
 }
 
 /// For a caller that has not authenticated.
@@ -239,7 +233,7 @@ async fn send(broker: &Broker, peer: NodeId, body: Bytes) -> io::Result<()> {
     let network = broker.nodes().network().ok_or(io::ErrorKind::NotConnected)?;
     // This selects a shard of the peer, however many it has.
     let place = Place::Group(GroupId(broker.shard().id().0.into()));
-    network.call(peer, place, DISCARD, body, GRACE).await.map(drop).map_err(io::Error::other)
+    DISCARD.send(network, peer, place, &body, GRACE).await.map_err(io::Error::other)
 }
 
 /// The median and the p99 of one operation at a time.

@@ -5,11 +5,10 @@ use std::time::Duration;
 use net::allowances::Allowance;
 use serde::{Deserialize, Serialize};
 
-use crate::shard::nodes::json_calls::{ask_all, silence};
+use crate::shard::rpc::{silence, Rpc, RpcId};
 use crate::shard::Broker;
 
-/// The kind of the call.
-pub(super) const HOLDINGS: u16 = 66;
+pub(super) const HOLDINGS: Rpc<(), Vec<Limit>> = Rpc::json(RpcId::Holdings);
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Of each limit on each node.
 const USERS_MAX: usize = 20;
@@ -39,7 +38,7 @@ pub struct Holding {
 
 pub(crate) async fn of_cluster(broker: &Broker) -> Holdings {
     let mut all = Holdings::default();
-    for (node, limits) in ask_all::<Vec<Limit>>(broker, HOLDINGS, &(), PATIENCE).await {
+    for (node, limits) in HOLDINGS.send_to_all(broker, &(), PATIENCE).await {
         all.notes.extend(limits.is_none().then(|| silence(node)));
         all.limits.extend(limits.into_iter().flatten());
     }

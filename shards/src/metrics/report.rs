@@ -2,10 +2,6 @@
 //!
 //! Nothing here needs a quorum. Each part has a limit of size and time, so that a stalled shard costs
 //! only the parts that need it. A node makes one report at a time. On shard 0.
-//!
-//! ```text
-//! call 0x8014  response: the node's report or the reason for a refusal, as JSON
-//! ```
 
 use std::future::Future;
 use std::time::Duration;
@@ -18,10 +14,11 @@ use super::partitions::PARTITIONS_AT_ONCE;
 use super::scrape::{self, Detail};
 use crate::shard::audit::text::shown;
 use crate::shard::health::Health;
-use crate::shard::nodes::json_calls::{ask_all, silence};
+use crate::shard::rpc::{silence, Rpc, RpcId};
 use crate::shard::{process, Broker};
 
-pub(super) const REPORT: u16 = 0x8014;
+/// The response is the node's report, or a string with the reason for a refusal.
+pub(super) const REPORT: Rpc<(), Value> = Rpc::json(RpcId::BugReport);
 const PART_TIMEOUT: Duration = Duration::from_secs(4);
 const NODE_TIMEOUT: Duration = Duration::from_secs(30);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
@@ -31,7 +28,7 @@ const NAMES_MAX: usize = 10_000;
 
 /// The reports of all nodes, and sentences about those that are missing. Any shard.
 pub(crate) async fn of_cluster(broker: &Broker) -> (Vec<Value>, Vec<String>) {
-    let all = ask_all::<Value>(broker, REPORT, &(), NODE_TIMEOUT).await;
+    let all = REPORT.send_to_all(broker, &(), NODE_TIMEOUT).await;
     let (mut reports, mut missing) = (Vec::new(), Vec::new());
     for (node, report) in all {
         match report.ok_or_else(|| silence(node)) {

@@ -1,10 +1,6 @@
 //! `GET /cluster/usage`: the counters of all nodes from which `bench report` finds a bottleneck.
 //!
 //! They only grow, so a reader takes the difference of two responses. Any shard.
-//!
-//! ```text
-//! call 62  response: the NodeUsage as JSON
-//! ```
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +11,10 @@ use rt::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::shard::disks::slow::directory_of;
-use crate::shard::nodes::json_calls;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
-pub(super) const USAGE: u16 = 62;
+pub(super) const USAGE: Rpc<(), NodeUsage> = Rpc::json(RpcId::Usage);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -54,7 +50,7 @@ pub struct ShardUsage {
 }
 
 pub(crate) async fn of_cluster(broker: &Broker) -> ClusterUsage {
-    let responses = json_calls::ask_all(broker, USAGE, &(), TIMEOUT).await;
+    let responses = USAGE.send_to_all(broker, &(), TIMEOUT).await;
     ClusterUsage { nodes: responses.into_iter().filter_map(|(_, usage)| usage).collect() }
 }
 

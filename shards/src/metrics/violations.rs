@@ -2,11 +2,6 @@
 //!
 //! The shards of a node share one table, of which a valid batch touches only a counter. Clients choose their names,
 //! so it shortens them and has a limited number of rows. It sums the other clients of each topic.
-//!
-//! ```text
-//! call 67  request: a topic's name; response: the Violators of the node, as JSON
-//! call 69  request: a topic's name; response: its Totals on the node, as JSON
-//! ```
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,13 +13,13 @@ use net::batch::Batch;
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, Samples};
-use crate::shard::nodes::json_calls::{ask_all, silence};
+use crate::shard::rpc::{silence, Rpc, RpcId};
 use crate::shard::validators::{Findings, Totals, ValidatedTopic};
 use crate::shard::Broker;
 
-/// The kinds of the calls.
-pub(super) const VIOLATIONS: u16 = 67;
-pub(super) const TOTALS: u16 = 69;
+/// Both requests are a topic's name.
+pub(super) const VIOLATIONS: Rpc<String, Vec<Violator>> = Rpc::json(RpcId::Violations);
+pub(super) const TOTALS: Rpc<String, Totals> = Rpc::json(RpcId::ViolationTotals);
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The clients with a row of their own, for one topic and for all.
 const TOPIC_CLIENTS_MAX: usize = 20;
@@ -155,7 +150,7 @@ pub(crate) fn note(
 /// The sums of all nodes. Any shard.
 pub async fn of_cluster(broker: &Broker, topic: &str) -> Violations {
     let (mut sums, mut notes) = (BTreeMap::<Names, Violator>::new(), Vec::new());
-    for (node, rows) in ask_all::<Vec<Violator>>(broker, VIOLATIONS, &topic, PATIENCE).await {
+    for (node, rows) in VIOLATIONS.send_to_all(broker, &topic.to_owned(), PATIENCE).await {
         notes.extend(rows.is_none().then(|| silence(node)));
         for row in rows.into_iter().flatten() {
             let sum = sums.entry((row.user.clone(), row.client_id.clone())).or_default();
@@ -172,7 +167,7 @@ pub async fn of_cluster(broker: &Broker, topic: &str) -> Violations {
 
 /// The records of the topic that all nodes were to check, and the unchecked ones. Any shard.
 pub async fn totals_of_cluster(broker: &Broker, topic: &str) -> (u64, u64) {
-    let all = ask_all::<Totals>(broker, TOTALS, &topic, PATIENCE).await;
+    let all = TOTALS.send_to_all(broker, &topic.to_owned(), PATIENCE).await;
     all.into_iter().filter_map(|(_, totals)| totals).fold((0, 0), |sums, it| {
         (sums.0 + it.records.into_inner(), sums.1 + it.unchecked.into_inner())
     })

@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use rt::Instant;
 
 use super::window::Holder;
 use super::{calls, Queues};
-use crate::shard::nodes::json_calls;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
+
+pub(super) const BUSY_MEMBERS: Rpc<Vec<Id>, ()> = Rpc::json(RpcId::BusyMembers);
 
 /// The longest wait of a busy member.
 pub(crate) const WAIT: Duration = Duration::from_millis(5);
@@ -54,25 +55,23 @@ async fn send_all(broker: Broker) {
     while let Some(members) = Some(unsent.members.take()).filter(|it| !it.is_empty()) {
         let (next, image) = (broker.shard().now() + INTERVAL, broker.image());
         let others = image.brokers().map(|it| it.id).filter(|node| *node != broker.node_id());
-        let tell = |node| json_calls::ask::<()>(&broker, node, calls::BUSY, &members, INTERVAL);
+        let members = Vec::from_iter(members);
+        let tell = |node| BUSY_MEMBERS.send_if_alive(&broker, node, &members, INTERVAL);
         rt::join_all(others.map(tell)).await;
         broker.shard().sleep_until(next).await;
     }
     unsent.is_sending.set(false);
 }
 
-pub(super) async fn respond(broker: &Broker, request: &[u8]) -> Option<Bytes> {
-    let note = async |members: Vec<Id>| {
-        with_heard(broker, |heard, now| {
-            if heard.len() + members.len() > MEMBERS_MAX {
-                heard.retain(|_, at| now < *at + KEPT);
-            }
-            let room = MEMBERS_MAX.saturating_sub(heard.len());
-            heard.extend(members.into_iter().take(room).map(|member| (member, now)));
-        });
-        Some(())
-    };
-    json_calls::respond(request, note).await
+pub(super) fn respond(broker: &Broker, members: Vec<Id>) -> Option<()> {
+    with_heard(broker, |heard, now| {
+        if heard.len() + members.len() > MEMBERS_MAX {
+            heard.retain(|_, at| now < *at + KEPT);
+        }
+        let room = MEMBERS_MAX.saturating_sub(heard.len());
+        heard.extend(members.into_iter().take(room).map(|member| (member, now)));
+    });
+    Some(())
 }
 
 pub(crate) fn is_busy_elsewhere(broker: &Broker, holder: &Holder) -> bool {

@@ -1,24 +1,6 @@
-//! The calls between the leaders of partitions and the coordinators of share groups, from format level 7 on.
+//! The RPCs between the leaders of partitions and the coordinators of share groups, from format level 7 on.
 //!
-//! ```text
-//! call 17      load         a window with the leader's term       0 and the window | 1 missing | 2 fenced
-//! call 18      store        windows                               for each: 0 stored | 1 missing | 2 fenced
-//! call 19      bounds       the group's name, or nothing          log start offset i64, high watermark i64, term u64, and
-//!                                                                 if its records can wait: waiting records i64, blocking
-//!                                                                 offset i64 or -1, blocked records i64
-//! call 20      open         the group's name                      empty
-//! call 21      lease        takes u8, id u64, member and group    whether it is granted u8
-//! call 0x8007  dead letters a record batch                        empty, once it is committed
-//!
-//! from format level 12 on:
-//! call 22      load         as call 17                            0, the notes and the window | 1 | 2 | 3 too long
-//! call 23      store        changes                               for each: 0 | 1 | 2 | 3 its base is not stored
-//! call 24      open all     the group's name                      empty, once its leaders were asked to open it
-//! call 25      busy         numbers of members, as JSON           null
-//! call 0x8012, 0x8013  calls 22 and 23, if they are too long
-//! ```
-//! `leader_calls` adds the partition that is asked. A window has the form of its record (`share_protocol/records.rs`), and
-//! the other numbers are little-endian. A call without a response may have had its effect, and can be repeated.
+//! `messages.rs` has their types. A request without a response may have had its effect, and can be repeated.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -32,30 +14,18 @@ use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::{Image, Topic, TopicId, WINDOW_CHANGES_LEVEL};
 use net::batch::Batch;
 use net::ErrorCode;
-use wal::{Fields, GroupId};
+use wal::GroupId;
 
-use super::Queues;
-use crate::partition::Outcome;
-use crate::shard::coordination::leader_calls::{addressed, ask, home_of};
-use crate::shard::feature::Call;
+use super::messages::{
+    Bounds, GroupName, IfShort, Loaded, StoreRpc, Stored, Waiting, WithNotes, BOUNDS, DEAD_LETTERS,
+    LOAD, LOAD_LONG, LOAD_NOTES, OPEN, OPEN_ALL, SHORT_MAX_BYTES, STORE, STORE_CHANGES, STORE_LONG,
+};
+use super::{busy_members, leases, Queues};
+use crate::partition::{Outcome, PartitionRef};
+use crate::shard::coordination::leader_calls::home_of;
+use crate::shard::rpc::{Chunks, RpcHandler, Trailing, Uncounted, Wire};
 use crate::shard::Broker;
 
-const LOAD: u16 = 17;
-const STORE: u16 = 18;
-const BOUNDS: u16 = 19;
-const OPEN: u16 = 20;
-pub(super) const LEASE: u16 = 21;
-const LOAD_NOTES: u16 = 22;
-const STORE_CHANGES: u16 = 23;
-const OPEN_ALL: u16 = 24;
-pub(super) const BUSY: u16 = 25;
-const DEAD_LETTERS: u16 = replication::BULK_KINDS + 7;
-const LOAD_LONG: u16 = replication::BULK_KINDS + 0x12;
-const STORE_LONG: u16 = replication::BULK_KINDS + 0x13;
-
-const TOO_LONG: u8 = 3;
-const WITHOUT_BASE: u8 = 3;
-const SHORT_MAX_BYTES: usize = replication::CALL_MAX_BYTES - 1024;
 const OPENED_AT_ONCE: usize = 64;
 
 /// The pause before a coordinator is asked again. It adds to the time of a failover.
@@ -63,27 +33,20 @@ pub(super) const RETRY: Duration = Duration::from_millis(25);
 /// Each queue loads by itself, so a long outage must not keep them all busy.
 const LOAD_RETRY_MAX: Duration = Duration::from_millis(200);
 
-pub(super) enum Stored {
-    Yes,
-    /// The coordinator has lost the state to which the change applies.
-    WithoutBase,
-    Refused,
-}
-
-pub(super) fn table() -> &'static [Call] {
-    crate::calls! { broker, body;
-        LOAD, Any => respond_to_load(&broker, &body, LOAD).await;
-        LOAD_NOTES, Any => respond_to_load(&broker, &body, LOAD_NOTES).await;
-        LOAD_LONG, Any => respond_to_load(&broker, &body, LOAD_LONG).await;
-        STORE, Any => respond_to_store(&broker, &body).await;
-        STORE_CHANGES, Any => respond_to_changes(&broker, &body).await;
-        STORE_LONG, Any => respond_to_changes(&broker, &body).await;
-        BOUNDS, Any => respond_to_bounds(&broker, &body).await;
-        OPEN, Any => respond_to_open(&broker, &body);
-        OPEN_ALL, Any => respond_to_open_all(&broker, &body).await;
-        BUSY, Any => super::busy_members::respond(&broker, &body).await;
-        LEASE, Any => super::leases::respond(&broker, &body);
-        DEAD_LETTERS, Any => append(&broker, &body).await;
+pub(super) fn table() -> &'static [RpcHandler] {
+    crate::rpcs! { broker;
+        LOAD, Any, (home, asked) => Some(respond_to_load(&broker, &home, asked).await?.map(|it| it.window));
+        LOAD_NOTES, Any, (home, asked) => respond_to_load(&broker, &home, asked).await.map(IfShort);
+        LOAD_LONG, Any, (home, asked) => respond_to_load(&broker, &home, asked).await;
+        STORE, Any, (home, windows) => respond_to_store(&broker, &home, windows).await;
+        STORE_CHANGES, Any, (home, changes) => respond_to_changes(&broker, &home, changes).await;
+        STORE_LONG, Any, (home, changes) => respond_to_changes(&broker, &home, changes).await;
+        BOUNDS, Any, (partition, GroupName(group)) => Some(respond_to_bounds(&broker, &partition, &group).await);
+        OPEN, Any, (partition, GroupName(group)) => respond_to_open(&broker, &partition, &group);
+        OPEN_ALL, Any, (home, GroupName(group)) => respond_to_open_all(&broker, &home, group).await;
+        busy_members::BUSY_MEMBERS, Any, members => busy_members::respond(&broker, members);
+        leases::LEASE, Any, (_, request) => Some(leases::respond(&broker, request));
+        DEAD_LETTERS, Any, (partition, batch) => append(&broker, &partition, batch).await;
     }
 }
 
@@ -97,28 +60,29 @@ pub(super) async fn load(
     broker: &Broker,
     asked: NamedWindow,
 ) -> Result<(FencedWindow, Notes), ErrorCode> {
-    let (question, mut pause) = (asked.encode(), RETRY);
-    let mut kind = if has_changes(broker) { LOAD_NOTES } else { LOAD };
+    let mut pause = RETRY;
+    let has_notes = has_changes(broker);
+    let mut is_long = false;
     loop {
         let home = home(broker, &asked.group).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        match ask(broker, home, kind, &[&question]).await.as_deref() {
-            Some([0, bytes @ ..]) => {
-                let loaded = match kind {
-                    LOAD => NamedWindow::decode_all(bytes)
-                        .ok()
-                        .and_then(|mut it| it.pop())
-                        .zip(Some(Notes::default())),
-                    _ => Notes::decode_with_window(bytes).ok(),
-                };
-                return loaded
-                    .map(|(it, notes)| (it.fenced, notes))
-                    .ok_or(ErrorCode::UnknownServerError);
-            }
-            Some([TOO_LONG]) => kind = LOAD_LONG,
-            Some([code]) if *code == WindowError::Fenced as u8 => {
+        let loaded = if is_long {
+            LOAD_LONG.send(broker, home, &asked).await
+        } else if has_notes {
+            LOAD_NOTES.send(broker, home, &asked).await.map(|IfShort(loaded)| loaded)
+        } else {
+            let without_notes = |window| WithNotes { window, notes: Notes::default() };
+            LOAD.send(broker, home, &asked).await.map(|loaded| loaded.map(without_notes))
+        };
+        match loaded {
+            Some(Loaded::Found(WithNotes { window, notes })) => return Ok((window.fenced, notes)),
+            Some(Loaded::Unreadable) => return Err(ErrorCode::UnknownServerError),
+            Some(Loaded::TooLong) => is_long = true,
+            Some(Loaded::Refused(WindowError::Fenced)) => {
                 return Err(ErrorCode::NotLeaderOrFollower)
             }
-            Some(_) => return Err(ErrorCode::UnknownTopicOrPartition),
+            Some(Loaded::Refused(WindowError::Missing)) => {
+                return Err(ErrorCode::UnknownTopicOrPartition)
+            }
             None => broker.shard().sleep(pause).await,
         }
         pause = (2 * pause).min(LOAD_RETRY_MAX);
@@ -129,60 +93,61 @@ pub(super) fn has_changes(broker: &Broker) -> bool {
     broker.metadata().with_image(|image| image.format_level() >= WINDOW_CHANGES_LEVEL)
 }
 
-async fn respond_to_load(broker: &Broker, question: &[u8], kind: u16) -> Option<Bytes> {
-    let (partition, window) = addressed(broker, question)?;
-    let (number, asked) =
-        (partition.borrow().identity().partition, NamedWindow::decode_all(window).ok()?.pop()?);
-    let loaded = match broker.coordinators().load_with_notes(number, asked).await.ok()? {
-        Ok((loaded, _)) if kind == LOAD => loaded.encode(),
-        Ok((loaded, notes)) => notes.encode_with(&loaded),
-        Err(error) => return Some(vec![error as u8].into()),
-    };
-    let is_too_long = kind == LOAD_NOTES && loaded.len() > SHORT_MAX_BYTES;
-    Some(if is_too_long { vec![TOO_LONG] } else { [&[0][..], &loaded].concat() }.into())
+async fn respond_to_load(
+    broker: &Broker,
+    home: &PartitionRef,
+    asked: NamedWindow,
+) -> Option<Loaded<WithNotes>> {
+    let number = home.borrow().identity().partition;
+    Some(match broker.coordinators().load_with_notes(number, asked).await.ok()? {
+        Ok((window, notes)) => Loaded::Found(WithNotes { window, notes }),
+        Err(error) => Loaded::Refused(error),
+    })
 }
 
 /// The outcome for each window, which has the form of this format level.
 pub(super) async fn store(
     broker: &Broker,
     home: GroupId,
-    windows: &[Bytes],
+    windows: Vec<Bytes>,
     level: u16,
 ) -> Option<Vec<Stored>> {
-    let kind = match windows.iter().map(Bytes::len).sum() {
+    let rpc: StoreRpc = match windows.iter().map(Bytes::len).sum() {
         _ if level < WINDOW_CHANGES_LEVEL => STORE,
         0..=SHORT_MAX_BYTES => STORE_CHANGES,
         _ => STORE_LONG,
     };
-    let fields = Vec::from_iter(windows.iter().map(|window| &window[..]));
-    let codes = ask(broker, home, kind, &fields).await.filter(|it| it.len() == windows.len())?;
-    let outcome = |code: &u8| match *code {
-        0 => Stored::Yes,
-        WITHOUT_BASE => Stored::WithoutBase,
-        _ => Stored::Refused,
-    };
-    Some(codes.iter().map(outcome).collect())
+    let count = windows.len();
+    let Uncounted(outcomes) = rpc.send(broker, home, &Chunks(windows)).await?;
+    (outcomes.len() == count).then_some(outcomes)
 }
 
-async fn respond_to_changes(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let (partition, changes) = addressed(broker, question)?;
-    let (number, changes) =
-        (partition.borrow().identity().partition, NamedChange::decode_all(changes).ok()?);
-    let code = |outcome: Result<bool, WindowError>| match outcome {
-        Ok(true) => 0,
-        Ok(false) => WITHOUT_BASE,
-        Err(error) => error as u8,
+async fn respond_to_changes(
+    broker: &Broker,
+    home: &PartitionRef,
+    changes: Chunks,
+) -> Option<Uncounted<Stored>> {
+    let number = home.borrow().identity().partition;
+    let changes = NamedChange::decode_all(&changes.to_bytes()).ok()?;
+    let stored = |outcome| match outcome {
+        Ok(true) => Stored::Yes,
+        Ok(false) => Stored::WithoutBase,
+        Err(error) => Stored::Refused(error),
     };
     let outcomes = broker.coordinators().store_changes(number, changes).await.ok()?;
-    Some(outcomes.into_iter().map(code).collect())
+    Some(Uncounted(outcomes.into_iter().map(stored).collect()))
 }
 
-async fn respond_to_store(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let (partition, windows) = addressed(broker, question)?;
-    let (number, windows) =
-        (partition.borrow().identity().partition, NamedWindow::decode_all(windows).ok()?);
+async fn respond_to_store(
+    broker: &Broker,
+    home: &PartitionRef,
+    windows: Chunks,
+) -> Option<Uncounted<Stored>> {
+    let number = home.borrow().identity().partition;
+    let windows = NamedWindow::decode_all(&windows.to_bytes()).ok()?;
     let outcomes = broker.coordinators().store_windows(number, windows).await.ok()?;
-    Some(outcomes.into_iter().map(|it| it.err().map_or(0, |error| error as u8)).collect())
+    let outcomes = outcomes.into_iter().map(|it| it.map_or_else(Stored::Refused, |()| Stored::Yes));
+    Some(Uncounted(outcomes.collect()))
 }
 
 /// The offsets of a partition's log if its leader responds, and the three numbers about the group's waiting records.
@@ -191,11 +156,9 @@ pub(crate) async fn bounds(
     partition: GroupId,
     group: &str,
 ) -> Option<(Range<i64>, Option<[i64; 3]>)> {
-    let response = ask(broker, partition, BOUNDS, &[group.as_bytes()]).await?;
-    let mut fields = Fields::new(&response);
-    let mut next = || fields.i64().ok();
-    let (offsets, _term) = (next()?..next()?, next());
-    Some((offsets, next().and_then(|waiting| Some([waiting, next()?, next()?]))))
+    let bounds = BOUNDS.send(broker, partition, &GroupName(group.to_owned())).await?;
+    let waiting = bounds.waiting.0.map(|it| [it.records, it.blocking_offset, it.blocked_records]);
+    Some((bounds.log_start..bounds.high_watermark, waiting))
 }
 
 /// Loads a window that was reset to `start` in the name of the present leader. If an unclean
@@ -207,46 +170,41 @@ pub(crate) async fn bind_to_term(
     (number, start): (i32, i64),
 ) -> Option<()> {
     // With the group's name, a leader that still shows the old window notices the reset.
-    let response = ask(broker, topic.partition(number)?.group, BOUNDS, &[group.as_bytes()]).await?;
-    let mut fields = Fields::new(response.get(8..)?);
-    (0..=fields.i64().ok()?).contains(&start).then_some(())?;
-    let fenced = FencedWindow { term: fields.u64().ok()?, ..FencedWindow::default() };
+    let partition = topic.partition(number)?.group;
+    let bounds = BOUNDS.send(broker, partition, &GroupName(group.to_owned())).await?;
+    (0..=bounds.high_watermark).contains(&start).then_some(())?;
+    let Trailing(term) = bounds.term;
+    let fenced = FencedWindow { term: term?.0, ..FencedWindow::default() };
     let window = NamedWindow { group: group.to_owned(), partition: (topic.id.0, number), fenced };
     load(broker, window).await.ok().map(drop)
 }
 
-async fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let (partition, group) = addressed(broker, question)?;
-    let mut numbers = vec![
-        partition.borrow().log_start(),
-        partition.borrow().high_watermark(),
-        partition.borrow().term().0 as i64,
-    ];
-    let (group, partition) =
-        (std::str::from_utf8(group).ok()?, partition.borrow().identity().owner.group);
+async fn respond_to_bounds(broker: &Broker, partition: &PartitionRef, group: &str) -> Bounds {
+    let log_start = partition.borrow().log_start();
+    let high_watermark = partition.borrow().high_watermark();
+    let term = Trailing(Some(partition.borrow().term()));
+    let partition = partition.borrow().identity().owner.group;
     let queue = Queues::of(broker).find(&group.into(), partition);
-    if let Some(waits) = async { queue?.confirmed_waits().await }.await {
-        let (offset, blocked) = waits.blocker.unwrap_or((-1, 0));
-        numbers.extend([waits.records, offset, blocked]);
-    }
-    Some(numbers.into_iter().flat_map(i64::to_le_bytes).collect())
+    let waiting = async { queue?.confirmed_waits().await }.await.map(|waits| {
+        let (blocking_offset, blocked_records) = waits.blocker.unwrap_or((-1, 0));
+        Waiting { records: waits.records, blocking_offset, blocked_records }
+    });
+    Bounds { log_start, high_watermark, term, waiting: Trailing(waiting) }
 }
 
 /// Makes the leaders of a group note which records are due, before the group gets a delay.
 pub(crate) async fn note_backlog(broker: &Broker, group: &str) {
     if let Some(home) = home(broker, group).filter(|_| has_changes(broker)) {
-        ask(broker, home, OPEN_ALL, &[group.as_bytes()]).await;
+        OPEN_ALL.send(broker, home, &GroupName(group.to_owned())).await;
     }
 }
 
-async fn respond_to_open_all(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let (partition, group) = addressed(broker, question)?;
-    let (number, group) =
-        (partition.borrow().identity().partition, std::str::from_utf8(group).ok()?);
-    let started = broker.coordinators().started_windows(number, group.to_owned()).await;
-    let started = started.into_iter().flatten().map(|partition| (group.to_owned(), partition));
+async fn respond_to_open_all(broker: &Broker, home: &PartitionRef, group: String) -> Option<()> {
+    let number = home.borrow().identity().partition;
+    let started = broker.coordinators().started_windows(number, group.clone()).await;
+    let started = started.into_iter().flatten().map(|partition| (group.clone(), partition));
     open(broker, &Vec::from_iter(started)).await;
-    Some(Bytes::new())
+    Some(())
 }
 
 /// Asks the leaders of these partitions to load the queues of these groups.
@@ -254,7 +212,7 @@ pub(super) async fn open(broker: &Broker, windows: &[(String, PartitionId)]) {
     for some in windows.chunks(OPENED_AT_ONCE) {
         let image = broker.image();
         let calls = some.iter().filter_map(|(group, partition)| {
-            Some(ask(broker, raft_group(&image, *partition)?, OPEN, &[group.as_bytes()]))
+            Some(OPEN.send(broker, raft_group(&image, *partition)?, &GroupName(group.clone())))
         });
         rt::join_all(calls).await;
     }
@@ -264,23 +222,19 @@ pub(super) fn raft_group(image: &Image, (topic, number): PartitionId) -> Option<
     Some(image.topic_by_id(TopicId(topic))?.partition(number)?.group)
 }
 
-fn respond_to_open(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let (partition, group) = addressed(broker, question)?;
-    let (partition, group) =
-        (partition.borrow().identity().owner.group, std::str::from_utf8(group).ok()?);
+fn respond_to_open(broker: &Broker, partition: &PartitionRef, group: &str) -> Option<()> {
+    let partition = partition.borrow().identity().owner.group;
     Queues::of(broker).open(broker, &group.into(), partition).ok()?.note_wanted();
-    Some(Bytes::new())
+    Some(())
 }
 
 /// Whether the batch is committed.
 pub(super) async fn write_dead_letters(broker: &Broker, partition: GroupId, batch: &Batch) -> bool {
-    ask(broker, partition, DEAD_LETTERS, &[&batch.bytes]).await.is_some()
+    DEAD_LETTERS.send(broker, partition, batch).await.is_some()
 }
 
 /// As a produce with `acks=all`.
-async fn append(broker: &Broker, question: &Bytes) -> Option<Bytes> {
-    let (partition, batch) = addressed(broker, question)?;
-    let batch = Batch::split_from(&mut question.slice_ref(batch)).ok()?;
+async fn append(broker: &Broker, partition: &PartitionRef, batch: Batch) -> Option<()> {
     batch.check_crc().ok()?;
     let commit = {
         let mut partition = partition.borrow_mut();
@@ -291,5 +245,5 @@ async fn append(broker: &Broker, question: &Bytes) -> Option<Bytes> {
         broker.stats().appended(bytes, records);
         partition.wait_for_commit(appended.index)
     };
-    (commit.await == Outcome::Done).then(Bytes::new)
+    (commit.await == Outcome::Done).then_some(())
 }

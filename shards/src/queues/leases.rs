@@ -9,14 +9,18 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use rt::Instant;
 
 use super::queue::Queue;
 use super::window::Holder;
 use super::{calls, Queues};
-use crate::shard::coordination::leader_calls::{addressed, ask};
+use crate::shard::coordination::leader_calls::LeaderRpc;
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
+
+/// To the coordinator, which responds whether the lease is granted.
+pub(super) const LEASE: LeaderRpc<LeaseRequest, bool> =
+    Rpc::binary_with_exact_response(RpcId::Lease);
 
 /// By then, the client has polled the record, or has stopped fetching.
 const DURATION: Duration = Duration::from_secs(3);
@@ -30,6 +34,37 @@ pub(super) struct Leases(RefCell<BTreeMap<Vec<u8>, (Id, Instant)>>);
 
 type Id = [u8; 8];
 
+pub(super) struct LeaseRequest {
+    /// Otherwise it returns the lease.
+    takes: bool,
+    id: Id,
+    /// Names the member and its group. The coordinator only compares these.
+    holder: Vec<u8>,
+}
+
+impl LeaseRequest {
+    fn new(takes: bool, id: Id, group: &str, member: &str) -> LeaseRequest {
+        let holder = [&[member.len() as u8], member.as_bytes(), group.as_bytes()].concat();
+        LeaseRequest { takes, id, holder }
+    }
+}
+
+impl Wire for LeaseRequest {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.takes.encode(out);
+        self.id.encode(out);
+        out.extend_from_slice(&self.holder);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(LeaseRequest {
+            takes: reader.read::<u8>()? == 1,
+            id: reader.read()?,
+            holder: reader.rest().to_vec(),
+        })
+    }
+}
+
 pub(super) struct Lease {
     queue: Rc<Queue>,
     holder: Holder,
@@ -42,7 +77,7 @@ impl Lease {
     pub(crate) async fn take(queue: &Rc<Queue>, holder: &Holder, offset: i64) -> Option<Lease> {
         let id = queue.broker.shard().random().to_le_bytes();
         let lease = Lease { queue: queue.clone(), holder: holder.clone(), offset, id };
-        (lease.call(true).await.as_deref() != Some(&[0])).then_some(lease)
+        (lease.call(true).await != Some(false)).then_some(lease)
     }
 
     /// Returns the lease once its first record is not locked.
@@ -54,24 +89,35 @@ impl Lease {
         self.call(false).await;
     }
 
-    async fn call(&self, takes: bool) -> Option<Bytes> {
+    async fn call(&self, takes: bool) -> Option<bool> {
         let broker = &self.queue.broker;
         let Holder { group, member, .. } = &self.holder;
-        let fields: [&[u8]; 5] =
-            [&[takes.into()], &self.id, &[member.len() as u8], member.as_bytes(), group.as_bytes()];
-        let asking = ask(broker, calls::home(broker, group)?, calls::LEASE, &fields);
+        let request = LeaseRequest::new(takes, self.id, group, member);
+        let asking = LEASE.send(broker, calls::home(broker, group)?, &request);
         broker.shard().timeout(CALL_TIMEOUT, asking).await.ok()?
     }
 }
 
-pub(super) fn respond(broker: &Broker, request: &[u8]) -> Option<Bytes> {
-    let (takes, rest) = addressed(broker, request)?.1.split_first()?;
-    let (id, names) = rest.split_first_chunk()?;
+pub(super) fn respond(broker: &Broker, LeaseRequest { takes, id, holder }: LeaseRequest) -> bool {
     let queues = Queues::of(broker);
     let now = broker.shard().now();
     let mut leases = queues.leases.0.borrow_mut();
-    leases.retain(|_, (known, end)| known != id && *end > now);
-    let is_granted =
-        *takes == 1 && leases.entry(names.to_vec()).or_insert((*id, now + DURATION)).0 == *id;
-    Some(vec![is_granted.into()].into())
+    leases.retain(|_, (known, end)| *known != id && *end > now);
+    takes && leases.entry(holder).or_insert((id, now + DURATION)).0 == id
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        LEASE.request.assert_bytes(
+            &LeaseRequest::new(true, [7; 8], "g", "ab"),
+            "01 0707070707070707 02 6162 67",
+        );
+        LEASE.response.assert_bytes(&false, "00");
+        LEASE.response.assert_bytes(&true, "01");
+        assert!(LEASE.response.read("00 00").is_err());
+    }
 }

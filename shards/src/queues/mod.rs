@@ -14,6 +14,7 @@ mod gaps;
 mod keys;
 mod leases;
 mod letter_batches;
+mod messages;
 mod metrics;
 mod queue;
 mod reads;
@@ -38,7 +39,8 @@ use wal::GroupId;
 use self::queue::Queue;
 use self::window::{Acknowledgement, Holder};
 use crate::config::group_settings::{GroupSettings, DELAY};
-use crate::shard::feature::{Call, Feature};
+use crate::shard::feature::Feature;
+use crate::shard::rpc::RpcHandler;
 use crate::shard::samples::Samples;
 use crate::shard::Broker;
 
@@ -85,7 +87,7 @@ impl Feature for Queues {
         broker.shard().spawn(task).detach();
     }
 
-    fn calls(&self) -> &'static [Call] {
+    fn rpcs(&self) -> &'static [RpcHandler] {
         calls::table()
     }
 

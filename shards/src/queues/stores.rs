@@ -12,7 +12,8 @@ use bytes::Bytes;
 use rt::Instant;
 use wal::GroupId;
 
-use super::calls::{self, Stored, RETRY};
+use super::calls::{self, RETRY};
+use super::messages::Stored;
 use super::queue::Queue;
 use super::Queues;
 use crate::shard::Broker;
@@ -94,7 +95,7 @@ async fn send_all(broker: Broker, all: Rc<Queues>, home: GroupId) {
         let (level, began) =
             (broker.metadata().with_image(|it| it.format_level()), broker.shard().now());
         let Some((queues, windows)) = all.stores.take(home, level) else { return };
-        let Some(outcomes) = calls::store(&broker, home, &windows, level).await else {
+        let Some(outcomes) = calls::store(&broker, home, windows, level).await else {
             queues.iter().for_each(|(queue, ..)| all.stores.add(queue));
             broker.shard().sleep(RETRY).await;
             continue;
@@ -104,7 +105,7 @@ async fn send_all(broker: Broker, all: Rc<Queues>, home: GroupId) {
             match outcome {
                 Stored::Yes => queue.note_stored(version, serial),
                 Stored::WithoutBase => all.stores.add(&queue),
-                Stored::Refused => queue.close(),
+                Stored::Refused(_) => queue.close(),
             }
         }
     }

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use log::Offset;
 use net::http::site::Site;
 use net::{HttpAnswer, HttpRequest, LocalFuture};
 
 use super::health::Problem;
+use super::rpc::RpcHandler;
 use super::samples::Samples;
 use super::validators::Validator;
 use super::Broker;
@@ -31,17 +31,17 @@ pub trait Feature: Any {
     /// Starts the feature's tasks. The node has opened its partitions, but not yet its ports.
     fn start(&self, _: &Broker) {}
 
-    /// The calls of other nodes to which it responds; see [`crate::calls`].
+    /// The RPCs to which it responds; see [`crate::rpcs`].
     ///
     /// Mark this and [`Feature::routes`] `#[inline(never)]`. Otherwise the crate that plugs the
     /// feature in compiles every handler again.
-    fn calls(&self) -> &'static [Call] {
+    fn rpcs(&self) -> &'static [RpcHandler] {
         &[]
     }
 
-    /// What responds in place of some of those calls, on a plaintext connection to a node that
+    /// What responds in place of some of those handlers, on a plaintext connection to a node that
     /// [distrusts its peers](crate::config::SecurityOptions::distrusts_peers).
-    fn distrusted_calls(&self) -> &'static [Call] {
+    fn distrusted_rpcs(&self) -> &'static [RpcHandler] {
         &[]
     }
 
@@ -142,37 +142,6 @@ pub enum Access {
     ChangeSecurity,
 }
 
-/// One kind of call between nodes. `node/calls.rs` lists the numbers that are taken.
-#[derive(Clone, Copy)]
-pub struct Call {
-    pub kind: u16,
-    pub shard: Responder,
-    /// None rejects the call.
-    pub respond: fn(Broker, Bytes) -> LocalFuture<Option<Bytes>>,
-}
-
-/// The shards that respond to a call.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Responder {
-    Any,
-    Meta,
-}
-
-/// A table of [`Call`]s: `calls! { broker, body; KIND, Meta => respond(&broker, &body).await; }`.
-#[macro_export]
-macro_rules! calls {
-    ($broker:ident, $body:ident; $($kind:expr, $shard:ident => $response:expr;)*) => {
-        const { &[$($crate::shard::feature::Call {
-            kind: $kind,
-            shard: $crate::shard::feature::Responder::$shard,
-            respond: |$broker, $body| Box::pin(async move {
-                let _ = (&$broker, &$body);
-                $response
-            }),
-        }),*] }
-    };
-}
-
 /// A table of [`Route`]s: `routes! { broker, request; GET "/path" => respond(&broker, &request).await; }`.
 #[macro_export]
 macro_rules! routes {
@@ -207,8 +176,9 @@ macro_rules! endpoints {
 #[derive(Default)]
 pub(crate) struct Features {
     all: RefCell<Vec<Rc<dyn Feature>>>,
-    calls: RefCell<BTreeMap<u16, Call>>,
-    distrusted_calls: RefCell<BTreeMap<u16, Call>>,
+    /// By the number of their RPC.
+    handlers: RefCell<BTreeMap<u16, RpcHandler>>,
+    distrusted_handlers: RefCell<BTreeMap<u16, RpcHandler>>,
     archive: OnceCell<Box<dyn Archive>>,
 }
 
@@ -217,23 +187,24 @@ impl Features {
         self.all.borrow().clone()
     }
 
-    pub(crate) fn call(&self, kind: u16) -> Option<Call> {
-        self.calls.borrow().get(&kind).copied()
+    pub(crate) fn handler(&self, number: u16) -> Option<RpcHandler> {
+        self.handlers.borrow().get(&number).copied()
     }
 
-    /// None if the call is the same for every caller.
-    pub(crate) fn distrusted_call(&self, kind: u16) -> Option<Call> {
-        self.distrusted_calls.borrow().get(&kind).copied()
+    /// None if the RPC has the same handler for every sender.
+    pub(crate) fn distrusted_handler(&self, number: u16) -> Option<RpcHandler> {
+        self.distrusted_handlers.borrow().get(&number).copied()
     }
 
     fn add(&self, feature: Rc<dyn Feature>) {
-        for call in feature.calls() {
-            let taken = self.calls.borrow_mut().insert(call.kind, *call);
-            assert!(taken.is_none(), "two calls between nodes have the number {}", call.kind);
+        for handler in feature.rpcs() {
+            let number = handler.id as u16;
+            let taken = self.handlers.borrow_mut().insert(number, *handler);
+            assert!(taken.is_none(), "two RPC handlers have the number {number}");
         }
-        for call in feature.distrusted_calls() {
-            assert!(feature.calls().iter().any(|it| it.kind == call.kind), "it replaces a call");
-            self.distrusted_calls.borrow_mut().insert(call.kind, *call);
+        for handler in feature.distrusted_rpcs() {
+            assert!(feature.rpcs().iter().any(|it| it.id == handler.id), "it replaces a handler");
+            self.distrusted_handlers.borrow_mut().insert(handler.id as u16, *handler);
         }
         self.all.borrow_mut().push(feature);
     }
@@ -243,7 +214,7 @@ impl Broker {
     /// Adds a feature to this shard.
     ///
     /// # Panics
-    /// If the number of one of its calls is taken, or if it brings a second archive.
+    /// If one of its RPCs already has a handler, or if it brings a second archive.
     pub fn plug_in(&self, feature: Rc<dyn Feature>) {
         if let Some(archive) = feature.archive(self) {
             assert!(self.features().archive.set(archive).is_ok(), "a node has one archive");
@@ -279,12 +250,15 @@ impl Broker {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::rpc::{Rpc, RpcId};
+
+    const ECHO: Rpc<u64, u64> = Rpc::binary(RpcId::WriteMarker);
 
     struct Echo;
 
     impl Feature for Echo {
-        fn calls(&self) -> &'static [Call] {
-            calls! { broker, body; 7, Any => Some(body); }
+        fn rpcs(&self) -> &'static [RpcHandler] {
+            crate::rpcs! { broker; ECHO, Any, number => Some(number); }
         }
     }
 
@@ -293,7 +267,7 @@ mod tests {
     fn a_call_number_is_taken_once() {
         let features = Features::default();
         features.add(Rc::new(Echo));
-        assert!(features.call(7).is_some() && features.call(8).is_none());
+        assert!(features.handler(7).is_some() && features.handler(8).is_none());
         features.add(Rc::new(Echo));
     }
 }

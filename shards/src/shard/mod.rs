@@ -25,6 +25,7 @@ pub mod positions;
 pub mod process;
 pub(crate) mod replicas;
 pub mod router;
+pub mod rpc;
 pub mod samples;
 pub mod shutdown;
 pub(crate) mod start_error;

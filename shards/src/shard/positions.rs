@@ -3,26 +3,21 @@
 //! Unlike ListOffsets, this does not have a majority confirm the leader, which would wake every
 //! quiescent group that is monitored. So an end may be too low, but never too high.
 //! Shard 0 asks, and the shard of each partition answers.
-//!
-//! ```text
-//! call 61  request: AboutOffsets; response: Positions; both as protobuf messages
-//! ```
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
 use metadata::{GroupId, NodeId};
-use prost::Message;
 use replication::Place;
 use rt::{Shard, Yielder};
 
 use super::lag::reader::{NoAge, Reader};
+use super::rpc::{Rpc, RpcId};
 use super::{Broker, META_SHARD};
 
-pub(crate) const POSITIONS: u16 = 61;
+pub(crate) const POSITIONS: Rpc<AboutOffsets, Positions> = Rpc::protobuf(RpcId::Positions);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Offsets in one question, so that encoding it is a short step.
 const ASKED_MAX: usize = 500;
@@ -88,9 +83,7 @@ pub(crate) async fn at_leaders(broker: &Broker, asked: &[Asked]) -> Vec<Option<P
         let Some(network) = broker.nodes().network().filter(|_| node != broker.node_id()) else {
             return Ok(request.look_up(broker).await);
         };
-        let body = request.encode_to_vec().into();
-        let response = network.call(node, Place::Shard(META_SHARD), POSITIONS, body, TIMEOUT).await;
-        Positions::decode(response.map_err(drop)?).map_err(drop)
+        POSITIONS.send(network, node, Place::Shard(META_SHARD), &request, TIMEOUT).await
     };
     let leader =
         |group| broker.cluster().leader_of(group).filter(|node| broker.nodes().is_alive(*node));
@@ -118,10 +111,6 @@ pub async fn with_ages(
         shard.sleep(pause).await;
         pause = RETRY_PAUSES.end.min(2 * pause);
     }
-}
-
-pub(crate) async fn respond(broker: &Broker, body: Bytes) -> Option<Bytes> {
-    Some(AboutOffsets::decode(body).ok()?.look_up(broker).await.encode_to_vec().into())
 }
 
 /// The positions in the order of `asked`, and why some are missing.

@@ -2,18 +2,15 @@
 //!
 //! Copying goes on after a promotion, so a group that moves late continues where it has stopped.
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shards::coordinators::consumer_groups::copies::CopiedOffset;
 use shards::coordinators::consumer_groups::types::{CommittedOffset, GroupError};
 use shards::metadata::{Image, Mirror};
-use shards::shard::leader_calls::addressed;
+use shards::partition::PartitionRef;
 use shards::Broker;
 
-use crate::calls;
-
 #[derive(Serialize, Deserialize)]
-pub(super) struct Copy {
+pub(crate) struct Copy {
     pub group: String,
     pub is_share: bool,
     /// The controller knows [`Outcome::Behind`].
@@ -27,7 +24,7 @@ pub(super) struct Copy {
 
 /// A committed offset, or the start offset of a share group.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Position {
+pub(crate) struct Position {
     pub topic: String,
     /// Of the mirror. A copy that was delayed must not replace the last one before a promotion.
     pub attempt: u64,
@@ -38,7 +35,7 @@ pub(super) struct Position {
 
 /// Of several for one group, the greatest counts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Taken,
     /// The same, with the number of offsets that the group has here for each topic.
     Stored(Vec<(String, usize)>),
@@ -49,10 +46,12 @@ pub(super) enum Outcome {
     Failed(String),
 }
 
-pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
-    let (partition, rest) = addressed(broker, body)?;
-    let (home, copies) =
-        (partition.borrow().identity().partition, calls::decode::<Vec<Copy>>(rest)?);
+pub(crate) async fn respond(
+    broker: &Broker,
+    partition: &PartitionRef,
+    copies: Vec<Copy>,
+) -> Vec<Outcome> {
+    let home = partition.borrow().identity().partition;
     let one = async |copy: Copy| match store(broker, home, &copy).await {
         Ok(true) if copy.counts => {
             let topics = own_offsets(broker, home, &copy).into_iter();
@@ -70,7 +69,7 @@ pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
         ),
         Err(error) => Outcome::Failed(format!("its coordinator here refuses: {error}")),
     };
-    Some(calls::encode(&rt::join_all(copies.into_iter().map(one)).await))
+    rt::join_all(copies.into_iter().map(one)).await
 }
 
 fn own_offsets(broker: &Broker, home: i32, copy: &Copy) -> Vec<(String, Vec<(i32, i64)>)> {

@@ -9,7 +9,7 @@ use net::audit::Origin;
 use shards::api::topics::mirrors::ensure_coordinators;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::{ConfigChange, ConfigResource, Link, Mirror, Stage};
-use shards::shard::leader_calls::{ask, home_of};
+use shards::shard::leader_calls::home_of;
 use shards::Broker;
 
 use super::coordinator::{Copy, Outcome, Position};
@@ -209,14 +209,10 @@ async fn send(
             };
             let count = left.iter().take_while(fits).count();
             let (numbers, some): (Vec<_>, Vec<_>) = left.drain(..count).unzip();
-            let response = ask(broker, home, calls::OFFSETS, &[&calls::encode(&some)]).await;
+            let response = calls::OFFSETS.send(broker, home, &some).await;
             let silent =
                 vec![Outcome::Failed("its coordinator here does not respond".to_owned()); count];
-            outcomes.extend(
-                numbers
-                    .into_iter()
-                    .zip(response.and_then(|it| calls::decode(&it)).unwrap_or(silent)),
-            );
+            outcomes.extend(numbers.into_iter().zip(response.unwrap_or(silent)));
         }
         outcomes
     };

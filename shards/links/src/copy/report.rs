@@ -60,9 +60,8 @@ pub(crate) fn is_changing(stage: Stage) -> bool {
 
 /// The reports of all leaders that respond.
 pub(crate) async fn gather(broker: &Broker, link: &str, only_changing: bool) -> Reports {
-    let responses =
-        calls::ask_all::<Vec<Report>>(broker, calls::REPORT, &(link, only_changing), NODE_PATIENCE)
-            .await;
+    let request = (link.to_owned(), only_changing);
+    let responses = calls::ask_all(broker, &calls::REPORT, &request, NODE_PATIENCE).await;
     let mut all =
         Vec::from_iter(responses.into_iter().filter_map(|(_, reports)| reports).flatten());
     all.sort_by_key(|report| report.term);

@@ -15,11 +15,10 @@ use net::records::DecompressedRecords;
 use rt::{Instant, Semaphore};
 use shards::config::{BrokerView, TopicConfig};
 use shards::metadata::{GroupId, Topic};
-use shards::shard::leader_calls;
+use shards::shard::rpc::Wire;
 use shards::Broker;
-use wal::Fields;
 
-use super::{Position, APPEND, DONE, MOVED, READ};
+use super::{Append, Appended, Position, Read, APPEND, READ};
 use crate::error::{Code, Error, Result};
 use crate::records::{Entry, Record};
 use crate::state::{Counts, State};
@@ -69,14 +68,6 @@ pub(crate) struct Follower {
 pub(crate) struct Place {
     group: GroupId,
     position: Position,
-}
-
-pub(crate) enum Appended {
-    Committed,
-    /// Another writer was faster.
-    Overtaken,
-    Refused(String),
-    Unknown,
 }
 
 impl Follower {
@@ -131,19 +122,17 @@ impl Follower {
             .get()
             .filter(|it| it.group == group && !self.may_miss_tombstones(broker, topic));
         let position = known.map(|it| it.position).unwrap_or_default();
-        let Some(response) = leader_calls::ask(broker, group, READ, &[&position.encode()]).await
-        else {
+        let Some(response) = READ.send(broker, group, &position).await else {
             return Ok(None);
         };
-        let mut fields = Fields::new(&response);
-        let (Ok(DONE), Ok(term), Ok(end)) = (fields.u8(), fields.u64(), fields.u64()) else {
+        let Read::Batches { term, end, batches } = response else {
             tracing::warn!("{TOPIC} lacks records that the schema registry has read, so it reads the topic again");
             return self.start_over(broker).await.map(|()| None);
         };
         if known.is_none() {
             self.start_over(broker).await?;
         }
-        let (batches, end) = (response.slice(response.len() - fields.remaining()..), end as i64);
+        let batches = batches.to_bytes();
         let next = match batches.is_empty() {
             true => end,
             false => {
@@ -207,15 +196,13 @@ impl Place {
             Ok(batch) => batch,
             Err(error) => return Appended::Refused(error.to_string()),
         };
-        let (node, turn_ms) =
-            (broker.node_id().0.to_le_bytes(), (turn.as_millis() as u32).to_le_bytes());
-        let fields = [&self.position.encode()[..], &node, &turn_ms, &batch.bytes];
-        match leader_calls::ask(broker, self.group, APPEND, &fields).await.as_deref() {
-            Some([DONE]) => Appended::Committed,
-            Some([MOVED]) => Appended::Overtaken,
-            Some([_, why @ ..]) => Appended::Refused(String::from_utf8_lossy(why).into_owned()),
-            _ => Appended::Unknown,
-        }
+        let request = Append {
+            position: self.position,
+            node: broker.node_id().0 as u32,
+            turn_ms: turn.as_millis() as u32,
+            batch,
+        };
+        APPEND.send(broker, self.group, &request).await.unwrap_or(Appended::Unknown)
     }
 }
 

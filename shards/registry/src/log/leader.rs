@@ -6,25 +6,22 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use bytes::Bytes;
-use net::batch::Batch;
 use rt::Instant;
 use shards::log::{Offset, ReadRequest};
 use shards::partition::{confirm_leader, epoch_of, Outcome, Partition, PartitionRef};
-use shards::shard::feature::Call;
-use shards::shard::leader_calls;
+use shards::shard::rpc::{Chunks, RpcHandler};
 use shards::Broker;
-use wal::{Fields, Term};
+use wal::Term;
 
-use super::{Position, APPEND, DONE, MOVED, READ, REFUSED};
+use super::{Append, Appended, Position, Read, APPEND, READ};
 use crate::{Registry, TOPIC};
 
 const READ_MAX_BYTES: u64 = 512 << 10;
 const RESERVATION_MAX: Duration = Duration::from_secs(2);
 
-pub(crate) const CALLS: &[Call] = shards::calls! { broker, body;
-    READ, Any => read(&broker, &body).await;
-    APPEND, Any => append(&broker, body).await;
+pub(crate) const HANDLERS: &[RpcHandler] = shards::rpcs! { broker;
+    READ, Any, (partition, position) => read(ours(partition)?, position).await;
+    APPEND, Any, (partition, request) => append(&broker, ours(partition)?, request).await;
 };
 
 /// The node that has lost a race and writes next, and until when. Without it, a busy node near the leader would always win.
@@ -45,14 +42,8 @@ impl Reservation {
     }
 }
 
-fn addressed<'a>(
-    broker: &Broker,
-    request: &'a [u8],
-) -> Option<(PartitionRef, Position, Fields<'a>)> {
-    let (partition, rest) = leader_calls::addressed(broker, request)?;
-    let mut fields = Fields::new(rest);
-    let is_ours = &*partition.borrow().identity().topic == TOPIC;
-    Some((partition, Position::decode(&mut fields).ok().filter(|_| is_ours)?, fields))
+fn ours(partition: PartitionRef) -> Option<PartitionRef> {
+    Some(partition).filter(|it| &*it.borrow().identity().topic == TOPIC)
 }
 
 /// False if the log has lost records that were read, as after `partition recover`.
@@ -62,8 +53,7 @@ fn continues(partition: &Partition, position: Position) -> bool {
             && position.next <= partition.end_of_epoch(epoch_of(Term(position.term))).1)
 }
 
-async fn read(broker: &Broker, request: &[u8]) -> Option<Bytes> {
-    let (partition, position, _) = addressed(broker, request)?;
+async fn read(partition: PartitionRef, position: Position) -> Option<Read> {
     let term = partition.borrow().term();
     let appended = partition.borrow_mut().wait_for_appended();
     // A writer that read less than is appended would only lose its race.
@@ -73,26 +63,25 @@ async fn read(broker: &Broker, request: &[u8]) -> Option<Bytes> {
         let partition =
             Some(partition.borrow()).filter(|it| is_confirmed && !it.config().is_restoring)?;
         if !continues(&partition, position) {
-            return Some(Bytes::from_static(&[MOVED]));
+            return Some(Read::Moved);
         }
         (partition.log().clone(), Offset(position.next.max(partition.log_start())))
     };
     let up_to = log.log_end();
-    let mut response = [&[DONE][..], &term.0.to_le_bytes(), &up_to.0.to_le_bytes()].concat();
+    let mut batches = Chunks::default();
     if from < up_to {
         let read = log
             .read(ReadRequest { from, up_to, max_bytes: READ_MAX_BYTES, at_least_one: true })
             .await;
         let read = read.inspect_err(|error| partition.borrow_mut().note_unreadable(error)).ok()?;
-        read.batches.iter().for_each(|bytes| response.extend_from_slice(bytes));
+        batches.0.extend(read.batches);
     }
-    Some(response.into())
+    Some(Read::Batches { term: term.0, end: up_to.0, batches })
 }
 
-async fn append(broker: &Broker, request: Bytes) -> Option<Bytes> {
-    let (partition, position, mut fields) = addressed(broker, &request)?;
-    let (node, wish) = (fields.u32().ok()?, Duration::from_millis(fields.u32().ok()?.into()));
-    let batch = Batch::split_from(&mut request.slice(request.len() - fields.remaining()..)).ok()?;
+async fn append(broker: &Broker, partition: PartitionRef, request: Append) -> Option<Appended> {
+    let Append { position, node, turn_ms, batch } = request;
+    let wish = Duration::from_millis(turn_ms.into());
     batch.check_crc().ok()?;
     let committing = {
         let mut partition = partition.borrow_mut();
@@ -104,12 +93,12 @@ async fn append(broker: &Broker, request: Bytes) -> Option<Bytes> {
             wish,
             broker.shard().now(),
         ) {
-            return Some(Bytes::from_static(&[MOVED]));
+            return Some(Appended::Overtaken);
         }
         match partition.append_of_client(&batch) {
             Ok(appended) => partition.wait_for_commit(appended.index),
-            Err(error) => return Some([&[REFUSED], error.to_string().as_bytes()].concat().into()),
+            Err(error) => return Some(Appended::Refused(error.to_string())),
         }
     };
-    matches!(committing.await, Outcome::Done).then(|| Bytes::from_static(&[DONE]))
+    matches!(committing.await, Outcome::Done).then_some(Appended::Committed)
 }

@@ -21,7 +21,7 @@ use net::text::counted;
 
 use super::Caller;
 use crate::metrics::activity::{Names, DENIALS_MAX, READS_MAX};
-use crate::shard::nodes::json_calls;
+use crate::shard::rpc::silence;
 use crate::shard::Broker;
 use clients::Known;
 use documents::{Cause, Diagnosis, Effect, OpenTransaction, Subject};
@@ -107,7 +107,7 @@ impl Inquiry<'_> {
     async fn ask(&mut self, question: Question) -> Vec<(i32, Part)> {
         let (broker, question) = (self.broker, &question);
         let one =
-            async |node| (node, json_calls::ask(broker, node, DIAGNOSIS, question, TIMEOUT).await);
+            async |node| (node, DIAGNOSIS.send_if_alive(broker, node, question, TIMEOUT).await);
         let asked = Vec::from_iter(self.nodes.drain(..).map(one));
         let mut parts = Vec::new();
         for (node, part) in rt::join_all(asked).await {
@@ -121,7 +121,7 @@ impl Inquiry<'_> {
                     "Node {node} tells other nodes about its clients only over TLS. Ask it \
                      directly, or give all nodes raft.ssl_keystore_location."
                 ),
-                None => json_calls::silence(node),
+                None => silence(node),
             };
             self.result.silent_nodes.push(node.0);
             self.lacks(note);

@@ -9,6 +9,7 @@ pub(crate) mod fill;
 mod findings;
 mod frozen;
 pub(crate) mod hold;
+mod messages;
 mod offsets;
 pub(crate) mod ownership;
 mod repair;

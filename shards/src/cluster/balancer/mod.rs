@@ -5,10 +5,6 @@
 //! plans, and the leaders carry the moves out as ordinary reassignments, under `cluster/throttle`. A step
 //! begins only when no reassignment is running. All that the next controller needs is in the
 //! metadata. On shard 0, except for the requests of operators.
-//!
-//! ```text
-//! call 64  response: the controller's BalancerStatus as JSON
-//! ```
 
 mod completion;
 mod meter;
@@ -31,15 +27,15 @@ use super::throttle::settings::balancer_rate;
 use crate::config::balancing::ENABLE;
 use crate::config::broker::parsed;
 use crate::shard::disks::cordons;
-use crate::shard::feature::{Call, Feature};
-use crate::shard::nodes::json_calls;
+use crate::shard::feature::Feature;
 use crate::shard::nodes::view::NodeView;
+use crate::shard::rpc::{Rpc, RpcHandler, RpcId};
 use crate::shard::{Broker, META_SHARD};
 use completion::Demand;
 use meter::Meter;
 pub use status::{BalancerMove, BalancerState, BalancerStatus, ExcludedTopic, ExcludedTopics};
 
-const STATUS: u16 = 64;
+const STATUS: Rpc<(), BalancerStatus> = Rpc::json(RpcId::BalancerStatus);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two measurements. A balanced cluster also waits the second time for each partition.
@@ -80,9 +76,9 @@ impl Feature for Balancer {
         }
     }
 
-    fn calls(&self) -> &'static [Call] {
-        crate::calls! { broker, body;
-            STATUS, Meta => json_calls::respond(&body, async |()| Some(own_status(&broker))).await;
+    fn rpcs(&self) -> &'static [RpcHandler] {
+        crate::rpcs! { broker;
+            STATUS, Meta, () => Some(own_status(&broker));
         }
     }
 }
@@ -92,7 +88,7 @@ pub async fn status(broker: Broker) -> BalancerStatus {
     let broker = &broker;
     let mut status = None;
     if let Some(controller) = broker.cluster().leader_of(META_GROUP) {
-        status = json_calls::ask(broker, controller, STATUS, &(), STATUS_TIMEOUT).await;
+        status = STATUS.send_if_alive(broker, controller, &(), STATUS_TIMEOUT).await;
     }
     let status =
         status.unwrap_or_else(|| match is_enabled(broker) && broker.nodes().network().is_some() {

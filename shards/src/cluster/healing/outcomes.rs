@@ -1,31 +1,37 @@
 //! Before a recovery gives up a replica that is ahead of the one that stays, that one learns from it how its
 //! open transactions have ended. Such a replica is damaged, but its producer states are in memory.
 //!
-//! ```text
-//! call 72  request:  group u64
-//!          response: replica u64, high watermark i64, list<{leader epoch i32, its first offset i64}>
-//! call 73  request:  group u64, and that response; the response is empty
-//! ```
-//! Numbers are little-endian. Both run on the partition's shard. What is learned is not stored: after a
-//! crash, only the coordinators are asked (`shard/coordination/lost_markers.rs`).
+//! Both RPCs run on the partition's shard. What is learned is not stored: after a crash, only the
+//! coordinators are asked (`shard/coordination/lost_markers.rs`).
 
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
-use log::{EpochStart, Offset};
+use bytes::Bytes;
+use log::EpochStart;
 use metadata::NodeId;
 use replication::Place;
-use wal::{FieldError, Fields, GroupId, ReplicaId};
+use wal::GroupId;
 
 use super::revival::{Condition, Stalled};
 use crate::partition::doubts::{learn_from, CommittedLog};
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
-pub(crate) const DESCRIBE: u16 = 72;
-pub(crate) const LEARN: u16 = 73;
+pub(crate) const DESCRIBE: Rpc<GroupId, Description> = Rpc::binary(RpcId::DescribeCommittedLog);
+pub(crate) const LEARN: Rpc<(GroupId, Description), ()> = Rpc::binary(RpcId::LearnCommittedLog);
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Only the last leader epochs are described, so that they fit into a call.
 const EPOCHS_MAX: usize = 1_000;
+
+pub(crate) struct Description {
+    log: CommittedLog,
+    /// The fields of a later release, which the controller passes on as they are.
+    unknown_fields: Bytes,
+}
+
+crate::wire_struct!(Description { log, unknown_fields });
+crate::wire_struct!(CommittedLog { replica, high_watermark, epochs });
+crate::wire_struct!(EpochStart { epoch, start });
 
 /// None after a failure, which must not hold up the recovery.
 pub(super) async fn pass_on(broker: &Broker, stalled: &Stalled) -> Option<()> {
@@ -34,59 +40,60 @@ pub(super) async fn pass_on(broker: &Broker, stalled: &Stalled) -> Option<()> {
     let running = reports.filter(|(_, it)| it.condition != Condition::Offline);
     let ahead = running.filter(|(_, it)| it.last_entry > kept.last_entry);
     let (donor, _) = ahead.max_by_key(|(_, it)| it.high_watermark)?;
-    let described = call(broker, donor, stalled.group, DESCRIBE, &[]).await?;
-    call(broker, stalled.keep?, stalled.group, LEARN, &described).await.map(drop)
+    let group = stalled.group;
+    let description = send(broker, donor, group, &DESCRIBE, &group).await?;
+    send(broker, stalled.keep?, group, &LEARN, &(group, description)).await
 }
 
-async fn call(
+async fn send<Q, R>(
     broker: &Broker,
     node: NodeId,
     group: GroupId,
-    kind: u16,
-    fields: &[u8],
-) -> Option<Bytes> {
-    let request = Bytes::from([&group.0.to_le_bytes()[..], fields].concat());
+    rpc: &Rpc<Q, R>,
+    request: &Q,
+) -> Option<R> {
     match broker.nodes().network().filter(|_| node != broker.node_id()) {
-        Some(network) => {
-            network.call(node, Place::Group(group), kind, request, PATIENCE).await.ok()
-        }
-        None => {
-            let responding = async move |broker: Broker| {
-                (broker.features().call(kind)?.respond)(broker.clone(), request).await
-            };
-            broker.call(broker.shard_of(group), responding).await
-        }
+        Some(network) => rpc.send(network, node, Place::Group(group), request, PATIENCE).await.ok(),
+        None => rpc.send_to_self(broker, broker.shard_of(group), request).await,
     }
 }
 
-pub(crate) fn describe(broker: &Broker, request: &[u8]) -> Option<Bytes> {
-    let partition = broker.partition(GroupId(Fields::new(request).u64().ok()?))?;
+pub(crate) fn describe(broker: &Broker, group: GroupId) -> Option<Description> {
+    let partition = broker.partition(group)?;
     let partition = partition.borrow();
     let epochs = partition.log().epochs();
-    let epochs = &epochs[epochs.len().saturating_sub(EPOCHS_MAX)..];
-    let mut out = partition.identity().owner.replica.0.to_le_bytes().to_vec();
-    out.put_i64_le(partition.high_watermark());
-    out.put_u32_le(epochs.len() as u32);
-    for EpochStart { epoch, start } in epochs {
-        out.put_i32_le(*epoch);
-        out.put_i64_le(start.0);
+    let log = CommittedLog {
+        replica: partition.identity().owner.replica,
+        high_watermark: partition.high_watermark(),
+        epochs: epochs[epochs.len().saturating_sub(EPOCHS_MAX)..].to_vec(),
+    };
+    Some(Description { log, unknown_fields: Bytes::new() })
+}
+
+pub(crate) async fn learn(broker: &Broker, group: GroupId, description: Description) -> Option<()> {
+    learn_from(&broker.partition(group)?, description.log).await;
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpcs_keep_their_bytes() {
+        let epochs = vec![EpochStart { epoch: 3, start: log::Offset(4) }];
+        let log = CommittedLog { replica: wal::ReplicaId(2), high_watermark: 9, epochs };
+        let description = Description { log, unknown_fields: Bytes::new() };
+        DESCRIBE.request.assert_bytes(&GroupId(7), "0700000000000000");
+        DESCRIBE.response.assert_bytes(
+            &description,
+            "0200000000000000 0900000000000000 01000000 03000000 0400000000000000",
+        );
+        let longer =
+            DESCRIBE.response.read("0200000000000000 0900000000000000 00000000 ff").unwrap();
+        LEARN.request.assert_bytes(
+            &(GroupId(7), longer),
+            "0700000000000000 0200000000000000 0900000000000000 00000000 ff",
+        );
     }
-    Some(out.into())
-}
-
-pub(crate) async fn learn(broker: &Broker, request: &[u8]) -> Option<Bytes> {
-    let mut fields = Fields::new(request);
-    let partition = broker.partition(GroupId(fields.u64().ok()?))?;
-    learn_from(&partition, read_description(fields).ok()?).await;
-    Some(Bytes::new())
-}
-
-fn read_description(mut fields: Fields<'_>) -> Result<CommittedLog, FieldError> {
-    Ok(CommittedLog {
-        replica: ReplicaId(fields.u64()?),
-        high_watermark: fields.i64()?,
-        epochs: fields.list(|fields| {
-            Ok::<_, FieldError>(EpochStart { epoch: fields.i32()?, start: Offset(fields.i64()?) })
-        })?,
-    })
 }

@@ -5,11 +5,6 @@
 //! the node that stops. While one lasts, the leaders keep the voters that the stop needs
 //! (`reservation.rs`). Below their format level, the controller only checks. Nothing here stops a
 //! node, or keeps it from stopping.
-//!
-//! ```text
-//! call 60  request: a StopRequest as JSON; response: a StopDecision as JSON
-//! ```
-//! A node that is not the controller rejects the call.
 
 mod effects;
 pub(crate) mod expiry;
@@ -19,7 +14,6 @@ mod risks;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use metadata::{Command, MetaError, NodeId, StopStep, SubmitError, META_GROUP, STOPS_LEVEL};
 use replication::Place;
 use rt::Semaphore;
@@ -30,10 +24,12 @@ use wal::Index;
 use super::membership::decides;
 use crate::shard::feature::Feature;
 use crate::shard::health::named;
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 use risks::Risks;
 
-pub(crate) const STOP: u16 = 60;
+/// A node that is not the controller rejects it.
+pub(crate) const STOP: Rpc<StopRequest, StopDecision> = Rpc::binary(RpcId::AllowStop);
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Between the two checks of a decision. A new leader counts all followers as in sync at first.
 const SECOND_CHECK_AFTER: Duration = Duration::from_secs(1);
@@ -61,6 +57,28 @@ pub struct StopDecision {
     pub notes: Vec<String>,
     /// None if no grant was recorded.
     pub expires_in_ms: Option<u64>,
+}
+
+/// JSON, with the keys in the order of a `serde_json::Value`. [`Rpc::json`] would send that of the fields.
+impl Wire for StopRequest {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(json!(self).to_string().as_bytes());
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        serde_json::from_slice(&reader.rest()).map_err(|_| Malformed::Value)
+    }
+}
+
+/// Likewise.
+impl Wire for StopDecision {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(json!(self).to_string().as_bytes());
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        serde_json::from_slice(&reader.rest()).map_err(|_| Malformed::Value)
+    }
 }
 
 /// Its permit is held from a grant until its confirmation.
@@ -123,12 +141,11 @@ async fn route(broker: &Broker, request: &StopRequest) -> StopDecision {
     let image = broker.image();
     let leader = broker.groups().status(META_GROUP).and_then(|status| status.leader);
     let leader = leader.and_then(|replica| broker.cluster().node_of(META_GROUP, replica));
-    if let Some(leader) = leader.filter(|leader| *leader != broker.node_id()) {
-        let body = json!(request).to_string().into();
-        let response = network.call(leader, Place::Shard(META_SHARD), STOP, body, TIMEOUT).await;
-        if let Some(decision) = response.ok().and_then(|body| serde_json::from_slice(&body).ok()) {
-            return decision;
-        }
+    if let Some(leader) = leader.filter(|leader| *leader != broker.node_id())
+        && let Ok(decision) =
+            STOP.send(network, leader, Place::Shard(META_SHARD), request, TIMEOUT).await
+    {
+        return decision;
     }
     // During an election, two nodes would each find the cluster healthy, and both would stop.
     let awaits_controller = !request.force && broker.nodes().unreachable(&image).1;
@@ -141,9 +158,11 @@ async fn route(broker: &Broker, request: &StopRequest) -> StopDecision {
     }
 }
 
-pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
-    let request = serde_json::from_slice(body).ok().filter(|_| decides(broker))?;
-    Some(json!(decide(broker, &request).await).to_string().into())
+pub(crate) async fn respond(broker: &Broker, request: &StopRequest) -> Option<StopDecision> {
+    if !decides(broker) {
+        return None;
+    }
+    Some(decide(broker, request).await)
 }
 
 /// Checks twice, and gives the grant in between. So the second check covers every change of voters that

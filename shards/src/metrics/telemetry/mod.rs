@@ -2,11 +2,6 @@
 //!
 //! A client that no subscription matches leaves nothing here. Sums are cumulative, so a client's series
 //! continue at whichever node it pushes to. That node tells the others to forget the instance.
-//!
-//! ```text
-//! call 70      request: a user and an instance, whose series now are on the calling node
-//! call 0x8015  response: the Summaries of the node, as JSON
-//! ```
 
 mod export;
 mod known_clients;
@@ -25,7 +20,7 @@ use rt::{Instant, Semaphore};
 use uuid::Uuid;
 
 use super::monitoring::Monitoring;
-use crate::shard::nodes::json_calls;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 pub(crate) use export::scrape;
 pub(super) use export::{add_samples, of_node};
@@ -34,8 +29,9 @@ use subscriptions::Subscriptions;
 pub(crate) use subscriptions::Wanted;
 use table::Table;
 
-pub(super) const MOVED: u16 = 70;
-pub(super) const SUMMARIES: u16 = 0x8015;
+/// A user and an instance, whose series now are on the sending node.
+pub(super) const MOVED: Rpc<(String, [u8; 16]), ()> = Rpc::json(RpcId::TelemetryMoved);
+pub(super) const SUMMARIES: Rpc<(), Vec<Summary>> = Rpc::json(RpcId::TelemetrySummaries);
 /// For one push as it is sent.
 pub(crate) const PUSH_MAX_BYTES: usize = 1 << 20;
 /// A Java consumer reports about 1.5 KiB for each partition.
@@ -142,8 +138,7 @@ async fn announce(broker: Broker, client: Client) {
     let moved = (client.user, client.instance.into_bytes());
     let others = Vec::from_iter(broker.image().brokers().map(|it| it.id));
     let others = others.into_iter().filter(|it| *it != broker.node_id());
-    rt::join_all(others.map(|it| json_calls::ask::<()>(&broker, it, MOVED, &moved, CALL_TIMEOUT)))
-        .await;
+    rt::join_all(others.map(|it| MOVED.send_if_alive(&broker, it, &moved, CALL_TIMEOUT))).await;
 }
 
 pub(super) fn forget(broker: &Broker, user: &str, instance: Uuid) {

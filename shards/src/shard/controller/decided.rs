@@ -1,19 +1,19 @@
 //! How a node learns how far the log of `__meta` is decided, so that it serves no old metadata.
 //!
-//! The leader answers only with the consent of a majority. `node_requests.rs` lists the call's bytes.
+//! The leader answers only with the consent of a majority.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use metadata::META_GROUP;
 use raft::driver::ReadError;
 use replication::Place;
-use wal::{Fields, Index};
+use wal::Index;
 
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
-/// The kind of the call to the leader.
-pub(crate) const DECIDED: u16 = 2;
+/// A node that does not lead `__meta` rejects it.
+pub(crate) const DECIDED: Rpc<(), Index> = Rpc::binary(RpcId::CommitIndex);
 
 /// Between two attempts to learn how far the log is decided, and the time for one.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
@@ -79,6 +79,15 @@ async fn ask_decided(broker: &Broker) -> Option<Index> {
     let node = broker.cluster().node_of(META_GROUP, leader)?;
     let place = Place::Shard(META_SHARD);
     let network = broker.nodes().network()?;
-    let answer = network.call(node, place, DECIDED, Bytes::new(), CATCH_UP_PATIENCE).await.ok()?;
-    Fields::new(&answer).u64().ok().map(Index)
+    DECIDED.send(network, node, place, &(), CATCH_UP_PATIENCE).await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        DECIDED.response.assert_bytes(&Index(7), "0700000000000000");
+    }
 }

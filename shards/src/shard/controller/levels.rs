@@ -3,27 +3,23 @@
 //! A committed command that a node does not know ends that node, at every start. So the node that is asked
 //! checks a command, and the leader checks it again. A new format level needs the word of every member.
 //!
-//! ```text
-//! call 9  release   answer: the highest format level u16, the version str
-//! ```
-//! Release 26be897 refuses this call, which means level 0. On any shard.
+//! On any shard.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
 use metadata::{
     Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
 };
 use net::audit::Origin;
 use replication::Place;
-use wal::Fields;
 
 use crate::config::{topic_rules, PeerOptions};
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 
-/// The kind of the call.
-pub(crate) const RELEASE: u16 = 9;
+/// Release 26be897 rejects it, which means level 0.
+pub(crate) const RELEASE: Rpc<(), Release> = Rpc::binary(RpcId::Release);
 /// How long a raise waits for the answer of a member.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The longest version that another node may name.
@@ -41,21 +37,21 @@ impl Release {
     pub fn own() -> Release {
         Release { version: env!("CARGO_PKG_VERSION").to_owned(), format_level_max: FORMAT_LEVEL }
     }
+}
 
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut out = self.format_level_max.to_le_bytes().to_vec();
-        out.put_u32_le(self.version.len() as u32);
-        out.put_slice(self.version.as_bytes());
-        out.into()
+impl Wire for Release {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.format_level_max.encode(out);
+        self.version.encode(out);
     }
 
-    /// Later releases may append fields.
-    fn decode(bytes: &[u8]) -> Option<Release> {
-        let mut fields = Fields::new(bytes);
-        let (format_level_max, version) = (fields.u16().ok()?, fields.string().ok()?);
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let format_level_max = reader.read()?;
+        let version: String = reader.read()?;
         let is_plain = version.bytes().all(|byte| byte.is_ascii_graphic());
         (is_plain && version.len() <= VERSION_MAX_BYTES)
             .then_some(Release { version, format_level_max })
+            .ok_or(Malformed::Value)
     }
 }
 
@@ -142,7 +138,7 @@ async fn release_of(broker: Broker, node: NodeId, patience: Duration) -> Option<
         return Some(Release::own());
     }
     let (network, place) = (broker.nodes().network()?, Place::Shard(META_SHARD));
-    Release::decode(&network.call(node, place, RELEASE, Bytes::new(), patience).await.ok()?)
+    RELEASE.send(network, node, place, &(), patience).await.ok()
 }
 
 async fn require_support(broker: &Broker, level: u16) -> Result<(), MetaError> {
@@ -189,4 +185,17 @@ pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<Command, Su
         _ => image.require_level(command.format_level(), "this change of the metadata")?,
     }
     Ok(command)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        let release = Release { version: "0.7.0".to_owned(), format_level_max: 12 };
+        RELEASE.response.assert_bytes(&release, "0c00 05000000 302e372e30");
+        assert_eq!(RELEASE.response.read("0c00 05000000 302e372e30 09"), Ok(release));
+        assert!(RELEASE.response.read("0c00 03000000 612062").is_err(), "the version has a space");
+    }
 }

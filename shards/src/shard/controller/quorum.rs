@@ -1,24 +1,20 @@
 //! The replicas of `__meta`, for DescribeQuorum. Only the leader knows how far the others are, so it is asked.
 //!
-//! ```text
-//! call 12  quorum   answer: epoch i32, high watermark i64, and the voters and the observers, each as a list of
-//!                   { node i32, log end i64, last fetch in ms i64, last caught up in ms i64 }; none from a follower
-//! ```
-//! Release 26be897 refuses this call. Then a follower tells what it knows. On shard 0.
+//! On shard 0.
 
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
 use metadata::{NodeId, META_GROUP};
 use replication::Place;
 use uuid::Uuid;
-use wal::{FieldError, Fields, ReplicaId};
+use wal::ReplicaId;
 
 use crate::partition::epoch_of;
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 
-/// The kind of the call.
-pub(crate) const QUORUM: u16 = 12;
+/// A follower rejects it, and so does release 26be897. Then the sender reports what it knows itself.
+pub(crate) const QUORUM: Rpc<(), Quorum> = Rpc::binary(RpcId::DescribeQuorum);
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The group of `__meta`, for DescribeQuorum. Offsets are Raft indexes.
@@ -46,45 +42,58 @@ pub(crate) async fn describe(broker: &Broker) -> Quorum {
     let known = known_here(broker);
     let leader = known.leader.filter(|leader| *leader != broker.node_id());
     let Some((leader, network)) = leader.zip(broker.nodes().network()) else { return known };
-    let answer = network.call(leader, Place::Shard(META_SHARD), QUORUM, Bytes::new(), PATIENCE);
-    answer.await.ok().and_then(|answer| decode(broker, leader, &answer).ok()).unwrap_or(known)
-}
-
-pub(crate) fn answer(broker: &Broker) -> Option<Bytes> {
-    let quorum = Some(known_here(broker)).filter(|it| it.leader == Some(broker.node_id()))?;
-    let mut out = quorum.epoch.to_le_bytes().to_vec();
-    out.put_i64_le(quorum.high_watermark);
-    for replicas in [quorum.voters, quorum.observers] {
-        out.put_u32_le(replicas.len() as u32);
-        for Voter { node, log_end, last_fetch_ms, last_caught_up_ms, .. } in replicas {
-            out.put_i32_le(node.0);
-            [log_end, last_fetch_ms, last_caught_up_ms]
-                .into_iter()
-                .for_each(|it| out.put_i64_le(it));
-        }
+    let response = QUORUM.send(network, leader, Place::Shard(META_SHARD), &(), PATIENCE).await;
+    let Ok(mut quorum) = response else { return known };
+    let image = broker.image();
+    quorum.leader = Some(leader);
+    for replica in quorum.voters.iter_mut().chain(&mut quorum.observers) {
+        replica.directory = image.broker(replica.node).map(|it| it.uuid).unwrap_or_default();
     }
-    Some(out.into())
+    quorum
 }
 
-fn decode(broker: &Broker, leader: NodeId, bytes: &[u8]) -> Result<Quorum, FieldError> {
-    let (mut fields, image) = (Fields::new(bytes), broker.image());
-    let replica = |fields: &mut Fields<'_>| {
-        let node = NodeId(fields.i32()?);
-        Ok(Voter {
-            node,
-            directory: image.broker(node).map(|broker| broker.uuid).unwrap_or_default(),
-            log_end: fields.i64()?,
-            last_fetch_ms: fields.i64()?,
-            last_caught_up_ms: fields.i64()?,
+pub(crate) fn answer(broker: &Broker) -> Option<Quorum> {
+    Some(known_here(broker)).filter(|it| it.leader == Some(broker.node_id()))
+}
+
+/// The leader is not sent, because it is the node that responds.
+impl Wire for Quorum {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.epoch.encode(out);
+        self.high_watermark.encode(out);
+        self.voters.encode(out);
+        self.observers.encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Quorum {
+            leader: None,
+            epoch: reader.read()?,
+            high_watermark: reader.read()?,
+            voters: reader.read()?,
+            observers: reader.read()?,
         })
-    };
-    Ok(Quorum {
-        leader: Some(leader),
-        epoch: fields.i32()?,
-        high_watermark: fields.i64()?,
-        voters: fields.list(replica)?,
-        observers: fields.list(replica)?,
-    })
+    }
+}
+
+/// The directory is not sent, because the metadata has it.
+impl Wire for Voter {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.node.encode(out);
+        self.log_end.encode(out);
+        self.last_fetch_ms.encode(out);
+        self.last_caught_up_ms.encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Voter {
+            node: reader.read()?,
+            directory: Uuid::nil(),
+            log_end: reader.read()?,
+            last_fetch_ms: reader.read()?,
+            last_caught_up_ms: reader.read()?,
+        })
+    }
 }
 
 fn known_here(broker: &Broker) -> Quorum {
@@ -122,5 +131,33 @@ fn known_here(broker: &Broker) -> Quorum {
         high_watermark: status.commit.0 as i64,
         voters: members.voters.iter().filter_map(replica).collect(),
         observers: members.learners.iter().filter_map(replica).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        let voter = Voter {
+            node: NodeId(2),
+            directory: Uuid::max(),
+            log_end: 5,
+            last_fetch_ms: 6,
+            last_caught_up_ms: -1,
+        };
+        let quorum = Quorum {
+            leader: Some(NodeId(2)),
+            epoch: 3,
+            high_watermark: 4,
+            voters: vec![voter],
+            observers: Vec::new(),
+        };
+        QUORUM.response.assert_bytes(
+            &quorum,
+            "03000000 0400000000000000 01000000 02000000 0500000000000000 \
+             0600000000000000 ffffffffffffffff 00000000",
+        );
     }
 }

@@ -6,13 +6,6 @@
 //! that has one of its forgotten votes lacks the barrier, so the majority that has it will not elect that candidate.
 //!
 //! The corrupt records stay, fenced, until the snapshot is durable. The node's partitions are not affected.
-//!
-//! ```text
-//! call 45  barrier   request: the replica u64
-//!                    answer: the last index that it has acknowledged to this controller u64, the length of the
-//!                    snapshot u64, then the head of its checkpoint (`raft::RaftHead`); none from a follower.
-//!                    The snapshot is fetched in pieces, like any other.
-//! ```
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,20 +16,43 @@ use raft::driver::Opened;
 use raft::{Installed, RaftHead, Terms};
 use replication::Place;
 use rt::Mutation;
-use wal::{Damage, Fields, HardState, Index, RecordRef, RecoveredReplica, ReplicaId, Term};
+use wal::{Damage, HardState, Index, RecordRef, RecoveredReplica, ReplicaId, Term};
 
 use super::snapshots::{fetch_from, Arrived};
 use super::{Controller, End, MetaArchive};
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::start_error::StartError;
 use crate::shard::{Broker, META_SHARD};
 
-/// The kind of the call.
-pub(crate) const BARRIER: u16 = 45;
+/// The request names the corrupt replica. A follower rejects it.
+pub(crate) const BARRIER: Rpc<ReplicaId, Barrier> = Rpc::binary(RpcId::MetadataBarrier);
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The shortest pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Members contact a node that they miss every second. One that knows of none after this time has no source.
 const ALONE_AFTER: Duration = Duration::from_secs(10);
+
+/// The offer of a snapshot that includes the barrier. It is fetched in chunks, like any other.
+pub(crate) struct Barrier {
+    /// The last index that the replica has acknowledged to this controller.
+    acknowledged: Index,
+    snapshot_bytes: u64,
+    head: RaftHead,
+}
+
+crate::wire_struct!(Barrier { acknowledged, snapshot_bytes, head });
+
+/// As in a checkpoint. It must be the last field.
+impl Wire for RaftHead {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(RaftHead::encode(self));
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (head, _) = raft::decode_checkpoint(&reader.rest()).map_err(|_| Malformed::Value)?;
+        Ok(head)
+    }
+}
 
 /// A replica of `__meta` that cannot run.
 pub(crate) struct Corruption {
@@ -141,14 +157,12 @@ async fn stop_restored(broker: &Broker, damage: Damage) {
 /// parts of the checkpoint that names the snapshot.
 async fn fetch(broker: &Broker, node: NodeId) -> Option<(Index, RaftHead, Bytes)> {
     let (network, place) = (broker.nodes().network()?, Place::Shard(META_SHARD));
-    let request = Bytes::copy_from_slice(&broker.controller().owner.replica.0.to_le_bytes());
-    let answer = network.call(node, place, BARRIER, request, PATIENCE).await.ok()?;
-    let mut fields = Fields::new(&answer);
-    let (acknowledged, length) = (Index(fields.u64().ok()?), fields.u64().ok()?);
-    let (head, _) = raft::decode_checkpoint(&answer.slice(16..)).ok()?;
+    let replica = broker.controller().owner.replica;
+    let Barrier { acknowledged, snapshot_bytes, head } =
+        BARRIER.send(network, node, place, &replica, PATIENCE).await.ok()?;
     let (index, mut arrived) = (head.hard_state.commit, Arrived::default());
     let stored = async {
-        fetch_from(broker, node, (index, length), &mut arrived).await?;
+        fetch_from(broker, node, (index, snapshot_bytes), &mut arrived).await?;
         let kept = broker
             .controller()
             .keep(broker.directories().first(), index, arrived.into_bytes())
@@ -195,11 +209,10 @@ async fn install(
 }
 
 /// Commits a barrier, and offers a snapshot that includes it.
-pub(crate) async fn answer(broker: &Broker, request: &[u8]) -> Option<Bytes> {
+pub(crate) async fn answer(broker: &Broker, replica: ReplicaId) -> Option<Barrier> {
     let (controller, groups) = (broker.controller(), broker.groups());
-    let replica = ReplicaId(Fields::new(request).u64().ok()?);
     let follower = groups.followers(META_GROUP).into_iter().find(|it| it.replica == replica);
-    let acknowledged = follower.map_or(0, |follower| follower.matched.0);
+    let acknowledged = follower.map_or(Index(0), |follower| follower.matched);
     // Every release knows this command, and it changes nothing.
     let barrier = Command::ReserveEpochs { term: Term(0) }.encode(broker.shard().wall_ms());
     controller.outcome(controller.propose(&barrier).ok()?).await.ok()?;
@@ -215,8 +228,28 @@ pub(crate) async fn answer(broker: &Broker, request: &[u8]) -> Option<Bytes> {
         membership: groups.membership(META_GROUP)?,
         terms: Terms::since(index, term),
     };
-    let numbers = [acknowledged, snapshot.len() as u64].map(u64::to_le_bytes);
-    let answer = [numbers.as_flattened(), &head.encode()[..]].concat();
+    let snapshot_bytes = snapshot.len() as u64;
     inner.previous_snapshot = (index, snapshot);
-    Some(answer.into())
+    Some(Barrier { acknowledged, snapshot_bytes, head })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        BARRIER.request.assert_bytes(&ReplicaId(2), "0200000000000000");
+        let head = RaftHead {
+            hard_state: HardState { term: Term(3), vote: ReplicaId(0), commit: Index(9) },
+            membership_index: Index(9),
+            membership: Default::default(),
+            terms: Terms::since(Index(9), Term(3)),
+        };
+        let checkpoint = data_encoding::HEXLOWER.encode(&head.encode());
+        let barrier = Barrier { acknowledged: Index(7), snapshot_bytes: 100, head };
+        BARRIER
+            .response
+            .assert_bytes(&barrier, &format!("0700000000000000 6400000000000000 {checkpoint}"));
+    }
 }

@@ -12,21 +12,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use metadata::{Image, NodeId, State, META_GROUP};
 use raft::{Archive, EntriesRead, Installed, Offer, Prepared, Wanted};
-use replication::{Place, BULK_KINDS};
+use replication::Place;
 use rt::Dir;
 use wal::{Fields, Index};
 
 use super::{Controller, ControllerError, Inner};
 use crate::shard::replicas::storage::FIRST_INDEX;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
 /// Where the snapshot files are, below the data folder.
 pub const FOLDER: &str = "meta";
-/// The call with which a node asks for a piece of a snapshot: index u64, position u64.
-pub(crate) const PIECE: u16 = BULK_KINDS;
+/// The bytes from a position on, of the snapshot that the checkpoint at an index names.
+pub(crate) const PIECE: Rpc<(Index, u64), Bytes> = Rpc::binary(RpcId::SnapshotChunk);
 /// The longest answer to it.
 const PIECE_MAX_BYTES: usize = 256 << 10;
 /// The time for one piece. If it is not enough, a leader offers its snapshot again.
@@ -209,9 +210,7 @@ impl Controller {
 
     /// The answer to [`PIECE`]; none if this node has newer snapshots by now. The last but one is kept
     /// for those who have begun to fetch it.
-    pub(crate) fn snapshot_piece(&self, request: &[u8]) -> Option<Bytes> {
-        let mut fields = Fields::new(request);
-        let (index, position) = (Index(fields.u64().ok()?), fields.u64().ok()?);
+    pub(crate) fn snapshot_piece(&self, index: Index, position: u64) -> Option<Bytes> {
         let inner = self.inner.borrow();
         let current = (inner.current_snapshot.index, &inner.current_snapshot.bytes);
         let (before, older) = &inner.previous_snapshot;
@@ -353,11 +352,8 @@ pub(super) async fn fetch_from(
 ) -> Result<(), String> {
     let network = broker.nodes().network().ok_or("this node has no peers")?;
     let piece_at = async |position| {
-        let mut request = BytesMut::with_capacity(16);
-        request.put_u64_le(index.0);
-        request.put_u64_le(position);
         let place = Place::Shard(META_SHARD);
-        let piece = network.call(node, place, PIECE, request.freeze(), PIECE_PATIENCE).await;
+        let piece = PIECE.send(network, node, place, &(index, position), PIECE_PATIENCE).await;
         piece.map_err(|error| error.to_string())
     };
     let done = arrived.complete(length, piece_at).await;
@@ -406,5 +402,11 @@ mod tests {
             assert_eq!((read.snapshot, read.own), (names.snapshot, own));
         }
         assert!(Names::decode(&[0xff]).is_err());
+    }
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        PIECE.request.assert_bytes(&(Index(7), 256), "0700000000000000 0001000000000000");
+        PIECE.response.assert_bytes(&Bytes::from_static(b"ab"), "6162");
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use metadata::access::Change;
 use metadata::balancing::BalanceStep;
 use metadata::{
@@ -13,15 +13,16 @@ use net::audit::Origin;
 use raft::driver::ProposeError;
 use replication::{CallError, Place};
 use rt::Instant;
-use wal::{FieldError, Fields, Index, Term};
 
 use super::{levels, Controller, Inner, Placed};
 use crate::shard::audit::Entries;
 use crate::shard::leaders::leader_moves::LeaderMove;
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcError, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 
-/// The kind of the call to the leader. `node_requests.rs` lists its bytes.
-pub(crate) const PROPOSE: u16 = 1;
+/// The request is a command as the log has it, and the response comes when the leader's shards serve the
+/// outcome. The outcome is not sent, because the sender applies the same entry and gets the same result.
+pub(crate) const PROPOSE: Rpc<Bytes, Result<Placed, Unplaced>> = Rpc::binary(RpcId::Propose);
 
 /// For how long a leader is looked for. It is only this long when a majority of the nodes is gone.
 const LEADER_LIMIT: Duration = Duration::from_secs(10);
@@ -228,64 +229,82 @@ async fn propose_at(
 ) -> Result<Placed, Unplaced> {
     let Some(network) = broker.nodes().network() else { return Err(Unplaced::NotLeader) };
     let place = Place::Shard(META_SHARD);
-    match network.call(node, place, PROPOSE, command, patience).await {
-        Ok(answer) => decode_placed(&answer).unwrap_or_else(|error| {
-            let error = format!("node {node} gave a malformed response: {error}");
-            Err(Unplaced::Failed(SubmitError::Unavailable(error)))
-        }),
-        Err(CallError::Long(..)) => Err(Unplaced::Failed(SubmitError::TooLarge)),
-        Err(error) if error.is_unsent() => Err(Unplaced::NotLeader),
-        Err(CallError::Timeout { .. }) => Err(Unplaced::Failed(SubmitError::TimedOut)),
-        Err(error) => Err(Unplaced::Failed(SubmitError::Unavailable(error.to_string()))),
-    }
-}
-
-pub(crate) fn encode_placed(placed: Result<Placed, Unplaced>) -> Bytes {
-    let mut out = BytesMut::new();
-    match placed {
-        Ok(Placed { index, term }) => {
-            out.put_u8(0);
-            out.put_u64_le(index.0);
-            out.put_u64_le(term.0);
+    let error = match PROPOSE.send(network, node, place, &command, patience).await {
+        Ok(placed) => return placed,
+        Err(RpcError::Malformed(error)) => {
+            SubmitError::Unavailable(format!("node {node} gave a malformed response: {error}"))
         }
-        Err(Unplaced::NotLeader) => out.put_u8(1),
-        Err(Unplaced::Failed(SubmitError::TooLarge)) => out.put_u8(2),
-        Err(Unplaced::Failed(error)) => put_text(&mut out, 3, &error.to_string()),
-        Err(Unplaced::Untrusted) => put_text(&mut out, 4, UNTRUSTED),
+        Err(RpcError::Transport(CallError::Long(..))) => SubmitError::TooLarge,
+        Err(RpcError::Transport(error)) if error.is_unsent() => return Err(Unplaced::NotLeader),
+        Err(RpcError::Transport(CallError::Timeout { .. })) => SubmitError::TimedOut,
+        Err(RpcError::Transport(error)) => SubmitError::Unavailable(error.to_string()),
+    };
+    Err(Unplaced::Failed(error))
+}
+
+impl Wire for Result<Placed, Unplaced> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Ok(Placed { index, term }) => (0_u8, *index, *term).encode(out),
+            Err(Unplaced::NotLeader) => out.push(1),
+            Err(Unplaced::Failed(SubmitError::TooLarge)) => out.push(2),
+            Err(Unplaced::Failed(error)) => (3_u8, error.to_string()).encode(out),
+            Err(Unplaced::Untrusted) => (4_u8, UNTRUSTED.to_owned()).encode(out),
+        }
     }
-    out.freeze()
-}
 
-fn put_text(out: &mut BytesMut, kind: u8, text: &str) {
-    out.put_u8(kind);
-    out.put_u32_le(text.len() as u32);
-    out.put_slice(text.as_bytes());
-}
-
-fn decode_placed(bytes: &[u8]) -> Result<Result<Placed, Unplaced>, FieldError> {
-    let mut fields = Fields::new(bytes);
-    Ok(match fields.u8()? {
-        0 => Ok(Placed { index: Index(fields.u64()?), term: Term(fields.u64()?) }),
-        1 => Err(Unplaced::NotLeader),
-        2 => Err(Unplaced::Failed(SubmitError::TooLarge)),
-        4 => Err(Unplaced::Untrusted),
-        _ => Err(Unplaced::Failed(SubmitError::Unavailable(fields.string()?))),
-    })
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(match reader.read::<u8>()? {
+            0 => Ok(Placed { index: reader.read()?, term: reader.read()? }),
+            1 => Err(Unplaced::NotLeader),
+            2 => Err(Unplaced::Failed(SubmitError::TooLarge)),
+            4 => Err(Unplaced::Untrusted),
+            _ => Err(Unplaced::Failed(SubmitError::Unavailable(reader.read()?))),
+        })
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use wal::{Index, Term};
+
     use super::*;
+
+    fn read_back(placed: Result<Placed, Unplaced>) -> Result<Result<Placed, Unplaced>, Malformed> {
+        Reader::new(&placed.to_bytes()).read()
+    }
 
     #[test]
     fn places_are_read_back() {
         let placed = Placed { index: Index(3), term: Term(8) };
-        assert!(
-            matches!(decode_placed(&encode_placed(Ok(placed))), Ok(Ok(read)) if read == placed)
-        );
+        assert!(matches!(read_back(Ok(placed)), Ok(Ok(read)) if read == placed));
         let failed = Unplaced::Failed(SubmitError::Unavailable("full".to_owned()));
-        let read = decode_placed(&encode_placed(Err(failed)));
+        let read = read_back(Err(failed));
         let Ok(Err(Unplaced::Failed(SubmitError::Unavailable(text)))) = read else { panic!() };
         assert!(text.contains("full"));
+    }
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        let response = &PROPOSE.response;
+        response.assert_bytes(
+            &Ok(Placed { index: Index(3), term: Term(8) }),
+            "00 0300000000000000 0800000000000000",
+        );
+        response.assert_bytes(&Err(Unplaced::NotLeader), "01");
+        response.assert_bytes(&Err(Unplaced::Failed(SubmitError::TooLarge)), "02");
+        let with_text = |tag: u8, text: &str| {
+            [&[tag][..], &(text.len() as u32).to_le_bytes(), text.as_bytes()].concat()
+        };
+        let encoded = |unplaced| Err::<Placed, Unplaced>(unplaced).to_bytes();
+        assert_eq!(encoded(Unplaced::Untrusted), with_text(4, UNTRUSTED));
+        assert_eq!(
+            encoded(Unplaced::Failed(SubmitError::TimedOut)),
+            with_text(3, &SubmitError::TimedOut.to_string())
+        );
+        let unknown = response.read("09 03000000 6e6577");
+        assert!(
+            matches!(unknown, Ok(Err(Unplaced::Failed(SubmitError::Unavailable(it)))) if it == "new")
+        );
     }
 }

@@ -2,30 +2,51 @@
 //!
 //! Later batches of the producer wait behind the first one, so that they keep their order. Runs on
 //! the partition's shard; `partition/transactions.rs` has the rules.
-//!
-//! ```text
-//! question: group that is written to u64, producer id i64, epoch i16, adds u8, transactional id
-//! answer:   0, or the number of a TransactionError
-//! ```
-//! Numbers are little-endian; `leader_calls` adds the coordinator's partition.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use coordinators::transactions::runtime::Addition;
 use coordinators::transactions::{Producer, TransactionError, TRANSACTIONS_TOPIC};
 use net::batch::{Batch, BatchHeader};
 use rt::local::oneshot;
-use wal::{FieldError, Fields, GroupId};
+use wal::GroupId;
 
-use super::leader_calls::{ask, home_of, ADMIT};
+use super::leader_calls::{home_of, LeaderRpc};
 use super::lost_markers;
 use crate::partition::backlog::Begun;
 use crate::partition::failed_batches::Boundary;
 use crate::partition::{AppendError, PartitionRef};
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
+
+/// To the coordinator of the transactional id.
+pub(crate) const ADMIT: LeaderRpc<AdmitRequest, Result<(), TransactionError>> =
+    Rpc::binary_with_exact_response(RpcId::VerifyTransaction);
+
+pub(crate) struct AdmitRequest {
+    /// The partition that is written to.
+    group: GroupId,
+    producer: Producer,
+    adds: bool,
+    transactional_id: String,
+}
+
+crate::wire_struct!(AdmitRequest { group, producer, adds, transactional_id });
+
+impl Wire for Result<(), TransactionError> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.push(self.map_or_else(|error| error as u8, |()| 0));
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(match reader.read::<u8>()? {
+            0 => Ok(()),
+            number => Err(TransactionError::from_number(number)),
+        })
+    }
+}
 
 /// The transaction to which a request says that it belongs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,19 +152,10 @@ pub(crate) async fn admit(
         }
         let (home, _) = home_of(&broker.image(), TRANSACTIONS_TOPIC, id)
             .ok_or(TransactionError::Unavailable)?;
-        let fields: [&[u8]; 6] = [
-            &group.0.to_le_bytes(),
-            &producer.id.to_le_bytes(),
-            &producer.epoch.to_le_bytes(),
-            &[claim.adds.into()],
-            &(id.len() as u32).to_le_bytes(),
-            id.as_bytes(),
-        ];
-        match ask(broker, home, ADMIT, &fields).await.as_deref() {
-            Some([0]) => partition.borrow_mut().admit(producer, ticket),
-            Some([number]) => return Err(TransactionError::from_number(*number).into()),
-            _ => return Err(TransactionError::Unavailable.into()),
-        }
+        let request =
+            AdmitRequest { group, producer, adds: claim.adds, transactional_id: id.to_owned() };
+        ADMIT.send(broker, home, &request).await.unwrap_or(Err(TransactionError::Unavailable))?;
+        partition.borrow_mut().admit(producer, ticket);
     }
 }
 
@@ -151,27 +163,18 @@ pub(crate) async fn admit(
 pub(crate) async fn answer(
     broker: &Broker,
     home: &PartitionRef,
-    mut fields: Fields<'_>,
-) -> Result<Bytes, FieldError> {
-    let (group, producer) =
-        (GroupId(fields.u64()?), Producer { id: fields.i64()?, epoch: fields.i16()? });
-    let (verify_only, id, number) =
-        (!fields.bool()?, fields.string()?, home.borrow().identity().partition);
+    request: AdmitRequest,
+) -> Result<(), TransactionError> {
+    let AdmitRequest { group, producer, adds, transactional_id: id } = request;
+    let number = home.borrow().identity().partition;
     // This shard must know the partition, or it would later take it for deleted and write no marker.
-    let outcome = match broker
-        .image()
-        .partition_by_group(group)
-        .map(|it| (it.topic.name.to_string(), it.number))
-    {
-        Some(named) => {
-            broker
-                .transactions()
-                .admit(number, Addition { id, producer, partitions: vec![named], verify_only })
-                .await
-        }
-        None => Err(TransactionError::Unavailable),
-    };
-    Ok(vec![outcome.map_or_else(|error| error as u8, |()| 0)].into())
+    let named =
+        broker.image().partition_by_group(group).map(|it| (it.topic.name.to_string(), it.number));
+    let partitions = vec![named.ok_or(TransactionError::Unavailable)?];
+    broker
+        .transactions()
+        .admit(number, Addition { id, producer, partitions, verify_only: !adds })
+        .await
 }
 
 impl AdmissionError {
@@ -190,5 +193,27 @@ impl AdmissionError {
             self,
             AdmissionError::Coordinator(NotCoordinator | Loading | Unavailable | Concurrent)
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        let request = AdmitRequest {
+            group: GroupId(7),
+            producer: Producer { id: 5, epoch: 2 },
+            adds: true,
+            transactional_id: "tx".to_owned(),
+        };
+        ADMIT
+            .request
+            .assert_bytes(&request, "0700000000000000 0500000000000000 0200 01 02000000 7478");
+        ADMIT.response.assert_bytes(&Ok(()), "00");
+        ADMIT.response.assert_bytes(&Err(TransactionError::Loading), "02");
+        assert!(matches!(ADMIT.response.read("ff"), Ok(Err(TransactionError::Unavailable))));
+        assert!(ADMIT.response.read("").is_err() && ADMIT.response.read("00 00").is_err());
     }
 }

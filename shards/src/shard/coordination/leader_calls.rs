@@ -1,8 +1,10 @@
-//! Calls to the leader of a partition, on whichever node and shard that is. Transactions, share groups and links use them.
+//! RPCs to the leader of a partition, on whichever node and shard that is. Transactions, share groups, links and the
+//! schema registry use them.
 //!
-//! A question begins with the group u64 and the term u64 in which the caller believes it to be led.
-//! A leader of another term does not answer, so a question that was delayed has no effect there.
+//! A request begins with the group and the term in which its sender believes it to be led. A leader of another term
+//! rejects it, so a request that was delayed has no effect there.
 
+use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,16 +12,18 @@ use coordinators::partition_of;
 use metadata::Image;
 use net::LocalFuture;
 use replication::Place;
-use wal::{Fields, GroupId, Term};
+use wal::{GroupId, Term};
 
-use super::{admission, markers};
 use crate::partition::PartitionRef;
+use crate::shard::rpc::{serve_here, Reader, Rpc, RpcId, Serve, Wire};
 use crate::shard::Broker;
 
-pub(crate) const ADMIT: u16 = 6;
-pub(crate) const MARK: u16 = 7;
-
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Its handler gets the partition and the request, and runs on the shard that leads the partition.
+pub type LeaderRpc<Q, R> = Rpc<Q, R, ToLeader>;
+
+pub struct ToLeader;
 
 /// The partition of an internal topic that keeps a group or a transactional id: its Raft group and its number.
 pub fn home_of(image: &Image, topic: &str, id: &str) -> Option<(GroupId, i32)> {
@@ -28,47 +32,70 @@ pub fn home_of(image: &Image, topic: &str, id: &str) -> Option<(GroupId, i32)> {
     Some((partitions[number as usize].group, number))
 }
 
-/// The question is for the leader and term that are known now, and is sent when the future is
-/// polled. `None` if the leader is not known or does not answer; the call may have had its effect.
-pub fn ask(
-    broker: &Broker,
-    group: GroupId,
-    kind: u16,
-    fields: &[&[u8]],
-) -> LocalFuture<Option<Bytes>> {
-    let question = |term: Term| {
-        Bytes::from([&group.0.to_le_bytes()[..], &term.0.to_le_bytes(), &fields.concat()].concat())
-    };
+impl<Q, R> LeaderRpc<Q, R> {
+    /// The request is for the leader and term that are known now, and is sent when the future is polled.
+    /// `None` if the leader is not known or does not respond; the request may have had its effect.
+    pub fn send(
+        &self,
+        broker: &Broker,
+        group: GroupId,
+        request: &Q,
+    ) -> impl Future<Output = Option<R>> + use<Q, R> {
+        let request = (self.request.encode)(request).ok();
+        let sending = request.map(|request| send(broker, group, self.id, &request));
+        let decode = self.response.decode;
+        async move { decode(sending?.await?).ok() }
+    }
+}
+
+impl<Q, R> Serve for LeaderRpc<Q, R> {
+    type Request = (PartitionRef, Q);
+    type Response = R;
+
+    fn decode_request(&self, broker: &Broker, request: Bytes) -> Option<(PartitionRef, Q)> {
+        let (group, term, rest): (GroupId, Term, Bytes) = Reader::new(&request).read().ok()?;
+        let partition =
+            broker.partition(group).filter(|it| it.borrow().check_open() == Ok(term))?;
+        Some((partition, (self.request.decode)(rest).ok()?))
+    }
+
+    fn encode_response(&self, response: &R) -> Option<Bytes> {
+        (self.response.encode)(response).ok()
+    }
+}
+
+fn send(broker: &Broker, group: GroupId, id: RpcId, request: &Bytes) -> LocalFuture<Option<Bytes>> {
     let broker = broker.clone();
-    if let Some(question) = broker.cluster().led_in(group).map(question) {
+    if let Some(term) = broker.cluster().led_in(group) {
+        let request = addressed(group, term, request);
         return Box::pin(async move {
-            let call = broker.call(broker.shard_of(group), async move |broker| {
-                (broker.features().call(kind)?.respond)(broker.clone(), question).await
-            });
-            broker.shard().timeout(PATIENCE, call).await.ok()?
+            let responding = serve_here(&broker, broker.shard_of(group), id, request);
+            broker.shard().timeout(PATIENCE, responding).await.ok()?
         });
     }
-    let remote = broker.nodes().leader_of(group).map(|leader| (leader.node, question(leader.term)));
+    let leader = broker.nodes().leader_of(group);
+    let remote = leader.map(|leader| (leader.node, addressed(group, leader.term, request)));
     Box::pin(async move {
-        let ((node, question), network) = (remote?, broker.nodes().network()?);
-        network.call(node, Place::Group(group), kind, question, PATIENCE).await.ok()
+        let (node, request) = remote?;
+        let network = broker.nodes().network()?;
+        network.call(node, Place::Group(group), id as u16, request, PATIENCE).await.ok()
     })
 }
 
-/// The partition of a question and its further fields, if this shard leads it in that term.
-pub fn addressed<'a>(broker: &Broker, question: &'a [u8]) -> Option<(PartitionRef, &'a [u8])> {
-    let mut fields = Fields::new(question);
-    let (group, term) = (GroupId(fields.u64().ok()?), Term(fields.u64().ok()?));
-    let partition = broker.partition(group).filter(|it| it.borrow().check_open() == Ok(term))?;
-    Some((partition, fields.bytes(fields.remaining()).ok()?))
+fn addressed(group: GroupId, term: Term, request: &Bytes) -> Bytes {
+    let mut out = Vec::with_capacity(size_of::<(GroupId, Term)>() + request.len());
+    (group, term).encode(&mut out);
+    request.encode(&mut out);
+    out.into()
 }
 
-/// The calls of transactions. Runs on the partition's shard.
-pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
-    let (partition, fields) =
-        addressed(broker, question).map(|(it, rest)| (it, Fields::new(rest)))?;
-    match kind {
-        ADMIT => admission::answer(broker, &partition, fields).await.ok(),
-        _ => markers::answer(broker, &partition, fields).await.ok(),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_begins_with_the_group_and_the_term() {
+        let request = addressed(GroupId(7), Term(3), &Bytes::from_static(b"ab"));
+        assert_eq!(request[..], *b"\x07\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0ab");
     }
 }

@@ -2,37 +2,56 @@
 //!
 //! A partition knows a producer id and no transactional id, so it asks all coordinators. A transaction
 //! stays open while one that may own it does not respond. It is committed only with proof.
-//!
-//! ```text
-//! request:  list<{group u64, producer id i64, epoch i16, leader epoch i32, offset i64, may lack marker u8}>
-//! response: the number of a `Fate` for each, u8
-//! ```
-//! Numbers are little-endian; `leader_calls` adds the coordinator's partition.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
 use coordinators::follows_recovery;
 use coordinators::transactions::outcomes::{Fate, Inquiry, LogPosition};
 use coordinators::transactions::runtime::Decision;
 use coordinators::transactions::{Producer, TRANSACTIONS_TOPIC};
 use net::builder::Marker;
-use wal::{FieldError, Fields, GroupId};
+use wal::GroupId;
 
-use super::leader_calls::{addressed, ask};
+use super::leader_calls::LeaderRpc;
 use super::markers;
 use crate::partition::doubts::Doubt;
 use crate::partition::{epoch_of, PartitionRef};
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Uncounted, Wire};
 use crate::shard::Broker;
 
-pub(crate) const INQUIRE: u16 = 71;
+/// To a coordinator, which responds with one fate for each transaction.
+pub(crate) const INQUIRE: LeaderRpc<Vec<OpenTransaction>, Uncounted<ReportedFate>> =
+    Rpc::binary(RpcId::TransactionOutcomes);
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Transactions in one request, so that it fits into a call.
 const INQUIRIES_MAX: usize = 500;
 /// The number of partitions that are checked before other tasks run.
 const PARTITIONS_AT_ONCE: usize = 1024;
+
+/// An [`Inquiry`] that names its partition by the Raft group.
+pub(crate) struct OpenTransaction {
+    group: GroupId,
+    producer: Producer,
+    start: LogPosition,
+    may_lack_marker: bool,
+}
+
+crate::wire_struct!(OpenTransaction { group, producer, start, may_lack_marker });
+
+/// None if only a later release knows it.
+pub(crate) struct ReportedFate(Option<Fate>);
+
+impl Wire for ReportedFate {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.push(self.0.map_or(u8::MAX, |fate| fate as u8));
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(ReportedFate(Fate::from_number(reader.read()?)))
+    }
+}
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -113,13 +132,13 @@ fn homes(broker: &Broker) -> Vec<GroupId> {
 /// None for a transaction whose coordinator may be among those that have not responded.
 async fn inquire(broker: &Broker, doubts: &[(PartitionRef, Doubt)]) -> Vec<Option<Fate>> {
     let asked = homes(broker);
-    let request = encode(doubts);
-    let calls = asked.iter().map(|home| ask(broker, *home, INQUIRE, &[&request]));
+    let request = doubts.iter().map(open_transaction).collect();
+    let calls = asked.iter().map(|home| INQUIRE.send(broker, *home, &request));
     let responses = rt::join_all(calls.collect::<Vec<_>>()).await;
     let fate = |place: usize| {
         let mut combined = Some(Fate::UnknownProducer);
         for response in &responses {
-            match response.as_ref().and_then(|fates| Fate::from_number(*fates.get(place)?)) {
+            match response.as_ref().and_then(|fates| fates.0.get(place)?.0) {
                 None => combined = None,
                 Some(Fate::UnknownProducer) => {}
                 of_owner => return of_owner,
@@ -173,42 +192,53 @@ async fn carry_out(broker: &Broker, partition: &PartitionRef, doubt: Doubt, fate
     }
 }
 
-fn encode(doubts: &[(PartitionRef, Doubt)]) -> Vec<u8> {
-    let mut out = (doubts.len() as u32).to_le_bytes().to_vec();
-    for (partition, Doubt { producer, start, may_lack_marker, .. }) in doubts {
-        out.put_u64_le(partition.borrow().identity().owner.group.0);
-        out.put_i64_le(producer.id);
-        out.put_i16_le(producer.epoch);
-        out.put_i32_le(start.leader_epoch);
-        out.put_i64_le(start.offset);
-        out.put_u8((*may_lack_marker).into());
-    }
-    out
+fn open_transaction((partition, doubt): &(PartitionRef, Doubt)) -> OpenTransaction {
+    let Doubt { producer, start, may_lack_marker, .. } = *doubt;
+    let group = partition.borrow().identity().owner.group;
+    OpenTransaction { group, producer, start, may_lack_marker }
 }
 
-/// Runs on the shard of the coordinator. It rejects the call while it does not know all partitions.
-pub(crate) async fn respond(broker: &Broker, request: &[u8]) -> Option<Bytes> {
-    let (home, request) = addressed(broker, request)?;
+/// Runs on the shard of the coordinator. It rejects the request while it does not know all partitions.
+pub(crate) async fn respond(
+    broker: &Broker,
+    home: &PartitionRef,
+    open: Vec<OpenTransaction>,
+) -> Option<Uncounted<ReportedFate>> {
     let image = broker.image();
-    let inquiry = |fields: &mut Fields<'_>| {
-        let found = image.partition_by_group(GroupId(fields.u64()?));
-        let producer = Producer { id: fields.i64()?, epoch: fields.i16()? };
-        let start = LogPosition { leader_epoch: fields.i32()?, offset: fields.i64()? };
-        let may_lack_marker = fields.bool()?;
-        let partition = found.map(|it| (it.topic.name.to_string(), it.number));
-        Ok::<_, FieldError>(partition.map(|partition| Inquiry {
-            partition,
-            producer,
-            start,
-            may_lack_marker,
-        }))
+    let inquiry = |OpenTransaction { group, producer, start, may_lack_marker }| {
+        let found = image.partition_by_group(group)?;
+        let partition = (found.topic.name.to_string(), found.number);
+        Some(Inquiry { partition, producer, start, may_lack_marker })
     };
-    let inquiries = Fields::new(request).list(inquiry).ok()?;
-    let inquiries: Vec<Inquiry> = inquiries.into_iter().collect::<Option<_>>()?;
+    let inquiries: Vec<Inquiry> = open.into_iter().map(inquiry).collect::<Option<_>>()?;
     if inquiries.len() > INQUIRIES_MAX {
         return None;
     }
     let number = home.borrow().identity().partition;
     let fates = broker.transactions().inquire(number, &inquiries).await.ok()?;
-    Some(fates.into_iter().map(|fate| fate as u8).collect())
+    Some(Uncounted(fates.into_iter().map(|fate| ReportedFate(Some(fate))).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        let open = OpenTransaction {
+            group: GroupId(7),
+            producer: Producer { id: 5, epoch: 2 },
+            start: LogPosition { leader_epoch: 4, offset: 6 },
+            may_lack_marker: true,
+        };
+        INQUIRE.request.assert_bytes(
+            &vec![open],
+            "01000000 0700000000000000 0500000000000000 0200 04000000 \
+             0600000000000000 01",
+        );
+        let fates = [Fate::Committed, Fate::UnknownProducer].map(|it| ReportedFate(Some(it)));
+        INQUIRE.response.assert_bytes(&Uncounted(fates.into()), "02 00");
+        let Uncounted(fates) = INQUIRE.response.read("09 03").unwrap();
+        assert_eq!(Vec::from_iter(fates.iter().map(|it| it.0)), [None, Some(Fate::Aborted)]);
+    }
 }

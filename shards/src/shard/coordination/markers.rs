@@ -1,31 +1,34 @@
 //! Carries the decision of a transaction from its coordinator to a partition.
-//!
-//! ```text
-//! question: producer id i64, epoch i16, commits u8, coordinator epoch i32, serial u64, 1
-//! answer:   0 written, with leader epoch i32 and offset i64 of the transaction's start | 1 producer fenced | 2 coordinator fenced, its epoch i32 | 3 try again
-//! ```
-//! Numbers are little-endian; `leader_calls` adds the partition. Releases before 0.8.0 neither send nor read
-//! the final 1, and the start is reported only with it.
 
 use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::{Rc, Weak};
 
-use bytes::Bytes;
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::journal::Committing;
 use coordinators::transactions::outcomes::LogPosition;
 use coordinators::transactions::runtime::{Cluster, Decision, MarkerError};
-use coordinators::transactions::{Producer, TopicPartition, TRANSACTIONS_TOPIC};
+use coordinators::transactions::{TopicPartition, TRANSACTIONS_TOPIC};
 use net::builder::Marker;
 use net::LocalFuture;
-use wal::{FieldError, Fields};
 
 use super::coordinator_log::committed;
-use super::leader_calls::{ask, MARK};
+use super::leader_calls::LeaderRpc;
 use crate::partition::{Outcome, PartitionRef};
 use crate::shard::broker::Inner;
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Trailing, Wire};
 use crate::shard::Broker;
+
+pub(crate) const MARK: LeaderRpc<MarkRequest, MarkResponse> = Rpc::binary(RpcId::WriteMarker);
+
+pub(crate) struct MarkRequest {
+    decision: Decision,
+    /// Any byte after the decision means yes. Releases before 0.8.0 neither send nor read it.
+    wants_start: bool,
+}
+
+/// Where the transaction began, if that was requested.
+pub(crate) type MarkResponse = Result<Option<LogPosition>, MarkerError>;
 
 /// The broker, for the transaction coordinators that it owns.
 pub(super) struct Markers(Weak<Inner>);
@@ -79,52 +82,17 @@ fn send(
     else {
         return Box::pin(ready(Ok(None)));
     };
-    let Decision { producer, marker, coordinator_epoch, serial } = decision;
-    let fields: [&[u8]; 6] = [
-        &producer.id.to_le_bytes(),
-        &producer.epoch.to_le_bytes(),
-        &[marker as u8],
-        &coordinator_epoch.to_le_bytes(),
-        &serial.to_le_bytes(),
-        &[1],
-    ];
-    let asking = ask(broker, group, MARK, &fields);
-    Box::pin(async move {
-        match asking.await.as_deref() {
-            Some([0, start @ ..]) => Ok(read_start(Fields::new(start)).ok()),
-            Some([1]) => Err(MarkerError::ProducerFenced),
-            Some([2, epoch @ ..]) => Err(Fields::new(epoch)
-                .i32()
-                .map_or(MarkerError::Unavailable, MarkerError::CoordinatorFenced)),
-            _ => Err(MarkerError::Unavailable),
-        }
-    })
-}
-
-fn read_start(mut fields: Fields<'_>) -> Result<LogPosition, FieldError> {
-    Ok(LogPosition { leader_epoch: fields.i32()?, offset: fields.i64()? })
+    let sending = MARK.send(broker, group, &MarkRequest { decision, wants_start: true });
+    Box::pin(async move { sending.await.unwrap_or(Err(MarkerError::Unavailable)) })
 }
 
 pub(crate) async fn answer(
     broker: &Broker,
     partition: &PartitionRef,
-    mut fields: Fields<'_>,
-) -> Result<Bytes, FieldError> {
-    let decision = Decision {
-        producer: Producer { id: fields.i64()?, epoch: fields.i16()? },
-        marker: if fields.bool()? { Marker::Commit } else { Marker::Abort },
-        coordinator_epoch: fields.i32()?,
-        serial: fields.u64()?,
-    };
-    Ok(Bytes::from(match write(broker, partition, decision).await {
-        Ok(LogPosition { leader_epoch, offset }) if fields.remaining() > 0 => {
-            [&[0][..], &leader_epoch.to_le_bytes(), &offset.to_le_bytes()].concat()
-        }
-        Ok(_) => vec![0],
-        Err(MarkerError::ProducerFenced) => vec![1],
-        Err(MarkerError::CoordinatorFenced(epoch)) => [&[2][..], &epoch.to_le_bytes()].concat(),
-        Err(MarkerError::Unavailable) => vec![3],
-    }))
+    request: MarkRequest,
+) -> MarkResponse {
+    let start = write(broker, partition, request.decision).await?;
+    Ok(request.wants_start.then_some(start))
 }
 
 /// Appends a marker to a partition of this shard, and waits until it is committed. Returns where its
@@ -170,5 +138,82 @@ pub async fn write(
         start
     } else {
         Err(MarkerError::Unavailable)
+    }
+}
+
+impl Wire for MarkRequest {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let Decision { producer, marker, coordinator_epoch, serial } = self.decision;
+        producer.encode(out);
+        (marker == Marker::Commit).encode(out);
+        coordinator_epoch.encode(out);
+        serial.encode(out);
+        Trailing(self.wants_start.then_some(1_u8)).encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let decision = Decision {
+            producer: reader.read()?,
+            marker: if reader.read()? { Marker::Commit } else { Marker::Abort },
+            coordinator_epoch: reader.read()?,
+            serial: reader.read()?,
+        };
+        Ok(MarkRequest { decision, wants_start: reader.read::<u8>().is_ok() })
+    }
+}
+
+impl Wire for MarkResponse {
+    fn encode(&self, out: &mut Vec<u8>) {
+        match *self {
+            Ok(start) => (0_u8, Trailing(start)).encode(out),
+            Err(MarkerError::ProducerFenced) => out.push(1),
+            Err(MarkerError::CoordinatorFenced(epoch)) => (2_u8, epoch).encode(out),
+            Err(MarkerError::Unavailable) => out.push(3),
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(match reader.read::<u8>()? {
+            0 => Ok(reader.read::<Trailing<LogPosition>>()?.0),
+            1 if reader.rest().is_empty() => Err(MarkerError::ProducerFenced),
+            2 => Err(MarkerError::CoordinatorFenced(reader.read()?)),
+            _ => Err(MarkerError::Unavailable),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coordinators::transactions::Producer;
+
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        let decision = Decision {
+            producer: Producer { id: 5, epoch: 2 },
+            marker: Marker::Commit,
+            coordinator_epoch: 3,
+            serial: 9,
+        };
+        MARK.request.assert_bytes(
+            &MarkRequest { decision, wants_start: true },
+            "0500000000000000 0200 01 03000000 0900000000000000 01",
+        );
+        MARK.request.assert_bytes(
+            &MarkRequest { decision, wants_start: false },
+            "0500000000000000 0200 01 03000000 0900000000000000",
+        );
+        MARK.response.assert_bytes(
+            &Ok(Some(LogPosition { leader_epoch: 4, offset: 6 })),
+            "00 04000000 0600000000000000",
+        );
+        MARK.response.assert_bytes(&Ok(None), "00");
+        MARK.response.assert_bytes(&Err(MarkerError::ProducerFenced), "01");
+        MARK.response.assert_bytes(&Err(MarkerError::CoordinatorFenced(8)), "02 08000000");
+        MARK.response.assert_bytes(&Err(MarkerError::Unavailable), "03");
+        assert_eq!(MARK.response.read("00 0400"), Ok(Ok(None)));
+        assert_eq!(MARK.response.read("01 00"), Ok(Err(MarkerError::Unavailable)));
+        assert_eq!(MARK.response.read("09"), Ok(Err(MarkerError::Unavailable)));
     }
 }

@@ -2,26 +2,29 @@
 //!
 //! The entry that advances the log start offset follows records which that follower does not accept. So it asks the
 //! leader for the offset, and applies it early. The leader knows only committed offsets, and they never decrease.
-//!
-//! ```text
-//! call 40  request:  group u64, term u64; it goes to the shard of the group
-//!          response: log start offset i64, local log start offset i64; none unless the node leads in that term
-//! ```
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use log::Offset;
 use replication::Place;
 use rt::Mutation;
-use wal::{Fields, GroupId, Term};
+use wal::{GroupId, Term};
 
 use crate::partition::PartitionRef;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
-pub(crate) const LOG_STARTS: u16 = 40;
+/// To the shard of the group. A node rejects it unless it leads the group in that term.
+pub(crate) const LOG_STARTS: Rpc<(GroupId, Term), LogStarts> = Rpc::binary(RpcId::LogStarts);
 const INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct LogStarts {
+    start: Offset,
+    local_start: Offset,
+}
+
+crate::wire_struct!(LogStarts { start, local_start });
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -49,17 +52,10 @@ async fn advance(broker: &Broker, partition: &PartitionRef) -> Option<()> {
             && !partition.is_deleted()
     };
     follows().then_some(())?;
-    let request = [group.0, leader.term.0].into_iter().flat_map(u64::to_le_bytes).collect();
-    let call = broker.nodes().network()?.call(
-        leader.node,
-        Place::Group(group),
-        LOG_STARTS,
-        request,
-        TIMEOUT,
-    );
-    let response = call.await.ok().filter(|_| follows())?;
-    let mut fields = Fields::new(&response);
-    let (start, local_start) = (Offset(fields.i64().ok()?), Offset(fields.i64().ok()?));
+    let network = broker.nodes().network()?;
+    let request = (group, leader.term);
+    let response = LOG_STARTS.send(network, leader.node, Place::Group(group), &request, TIMEOUT);
+    let LogStarts { start, local_start } = response.await.ok().filter(|_| follows())?;
     let mut partition = partition.borrow_mut();
     if local_start > start {
         partition.log().set_local_start(local_start);
@@ -70,11 +66,25 @@ async fn advance(broker: &Broker, partition: &PartitionRef) -> Option<()> {
 }
 
 /// Responds to a follower.
-pub(crate) fn respond(broker: &Broker, request: &[u8]) -> Option<Bytes> {
-    let mut fields = Fields::new(request);
-    let (group, term) = (GroupId(fields.u64().ok()?), Term(fields.u64().ok()?));
+pub(crate) fn respond(broker: &Broker, group: GroupId, term: Term) -> Option<LogStarts> {
     let partition = broker.partition(group)?;
     let partition = Some(partition.borrow()).filter(|it| it.is_leader() && it.term() == term)?;
-    let starts = [partition.log_start(), partition.log().log_start().0];
-    Some(starts.into_iter().flat_map(i64::to_le_bytes).collect())
+    Some(LogStarts {
+        start: Offset(partition.log_start()),
+        local_start: partition.log().log_start(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        LOG_STARTS
+            .request
+            .assert_bytes(&(GroupId(7), Term(3)), "0700000000000000 0300000000000000");
+        let starts = LogStarts { start: Offset(4), local_start: Offset(9) };
+        LOG_STARTS.response.assert_bytes(&starts, "0400000000000000 0900000000000000");
+    }
 }

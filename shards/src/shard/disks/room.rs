@@ -3,23 +3,19 @@
 //! `space.rs` measures this node, and the health notices bring the others' results. A node that has
 //! reported none has room until its disk is full. Margins are fractions of a node's replicas, not of its disk:
 //! replicas grow with their size, and a large disk may be shared with other programs.
-//!
-//! ```text
-//! notice 10  unplaced  node i32: the controller has found no room for the replicas that must leave this node
-//! ```
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
 use metadata::NodeId;
 use rt::Instant;
-use wal::{FieldError, Fields};
 
+use crate::shard::rpc::{OneWay, OneWayId};
 use crate::shard::Broker;
 
-pub(crate) const UNPLACED: u16 = 10;
+/// The controller has found no space for the replicas that must leave this node.
+pub(crate) const UNPLACED: OneWay<NodeId> = OneWay::new(OneWayId::UnplacedReplicas);
 /// The controller repeats that notice more often, for as long as it is true.
 const UNPLACED_FOR: Duration = Duration::from_secs(15);
 /// A node gets no replicas for this long after a reassignment to it was cancelled. The time doubles with each
@@ -61,18 +57,9 @@ impl Room {
     pub(crate) fn keeps(self, margin: Margin) -> bool {
         self.spare_bytes > self.held_bytes / margin as u64
     }
-
-    pub(crate) fn write(self, out: &mut impl BufMut) {
-        for bytes in [self.spare_bytes, self.least_spare_bytes, self.held_bytes] {
-            out.put_u64_le(bytes);
-        }
-    }
-
-    pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Room, FieldError> {
-        let (spare_bytes, least_spare_bytes) = (fields.u64()?, fields.u64()?);
-        Ok(Room { spare_bytes, least_spare_bytes, held_bytes: fields.u64()? })
-    }
 }
+
+crate::wire_struct!(Room { spare_bytes, least_spare_bytes, held_bytes });
 
 #[derive(Default)]
 pub(crate) struct Rooms {
@@ -116,20 +103,18 @@ impl Rooms {
 
 /// Tells all nodes, so that each can explain why the replicas of `node` stay.
 pub(crate) async fn announce_unplaced(broker: &Broker, node: NodeId) {
-    let body = Bytes::copy_from_slice(&node.0.to_le_bytes());
     if let Some(network) = broker.nodes().network() {
-        network.peers().into_iter().for_each(|peer| network.notify(peer, UNPLACED, body.clone()));
+        UNPLACED.broadcast(network, &node);
     }
     let note = move |broker: Broker| {
-        note_unplaced(&broker, &body);
+        note_unplaced(&broker, node);
         std::future::ready(())
     };
     broker.call_all(note).await;
 }
 
-pub(crate) fn note_unplaced(broker: &Broker, notice: &[u8]) {
-    let node = Fields::new(notice).i32().ok().map(NodeId);
-    if let Some(node) = node.filter(|node| broker.image().member(*node).is_some()) {
+pub(crate) fn note_unplaced(broker: &Broker, node: NodeId) {
+    if broker.image().member(node).is_some() {
         broker.nodes().rooms().unplaced.borrow_mut().insert(node, broker.shard().now());
     }
 }

@@ -4,10 +4,6 @@
 //! (`cluster.rs`). [`Health::with_peers`] adds what only the other nodes know. Neither touches a
 //! disk, and each wait for a shard or a node has a timeout, so both return while a disk hangs.
 //! They run on any shard, and only on request.
-//!
-//! ```text
-//! call 50  problems   response: a JSON array of the problems that only the asked node can detect
-//! ```
 
 mod cluster;
 mod failures;
@@ -19,13 +15,13 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use metadata::NodeId;
 use replication::Place;
 use rt::Instant;
 use serde_json::Value;
 
 use crate::shard::replicas::partition_table::PartitionFault;
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 pub(crate) use cluster::{leader_of, PartitionCounts};
 pub(crate) use failures::{Failures, Operation};
@@ -33,7 +29,7 @@ pub use identity::identity_problems;
 pub(crate) use problem::Kind;
 pub use problem::{Problem, Severity};
 
-pub(crate) const PROBLEMS: u16 = 50;
+pub(crate) const PROBLEMS: Rpc<(), OwnProblems> = Rpc::binary(RpcId::HealthProblems);
 
 /// How long a shard may take to report.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -104,12 +100,8 @@ impl Health {
 
 async fn ask(broker: &Broker, node: NodeId) -> Vec<Problem> {
     let Some(network) = broker.nodes().network() else { return Vec::new() };
-    let call = network.call(node, Place::Shard(META_SHARD), PROBLEMS, Bytes::new(), NODE_TIMEOUT);
-    match call.await {
-        Ok(response) => {
-            let problems: Vec<Value> = serde_json::from_slice(&response).unwrap_or_default();
-            problems.iter().filter_map(Problem::from_json).collect()
-        }
+    match PROBLEMS.send(network, node, Place::Shard(META_SHARD), &(), NODE_TIMEOUT).await {
+        Ok(OwnProblems(problems)) => problems,
         Err(error) => {
             let text = format!("the health of node {node} is unknown: {error}");
             vec![Problem::new(Kind::NodeUnresponsive, Some(node), text)]
@@ -118,14 +110,41 @@ async fn ask(broker: &Broker, node: NodeId) -> Vec<Problem> {
 }
 
 /// Responds to another node.
-pub(crate) async fn respond(broker: &Broker) -> Bytes {
+pub(crate) async fn respond(broker: &Broker) -> OwnProblems {
     let health = Health::of(broker).await;
     let is_own = |it: &&Problem| it.is_local() && it.node == Some(broker.node_id());
-    let problems: Value = health.problems.iter().filter(is_own).map(Problem::to_json).collect();
-    problems.to_string().into()
+    OwnProblems(health.problems.iter().filter(is_own).cloned().collect())
+}
+
+/// The problems that only the responding node can detect.
+pub(crate) struct OwnProblems(Vec<Problem>);
+
+/// A JSON array. What cannot be read is left out.
+impl Wire for OwnProblems {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let problems: Value = self.0.iter().map(Problem::to_json).collect();
+        out.extend(problems.to_string().as_bytes());
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let problems: Vec<Value> = serde_json::from_slice(&reader.rest()).unwrap_or_default();
+        Ok(OwnProblems(problems.iter().filter_map(Problem::from_json).collect()))
+    }
 }
 
 /// `node 1, node 2`
 pub(crate) fn named(nodes: impl IntoIterator<Item = NodeId>) -> String {
     nodes.into_iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        PROBLEMS.request.assert_bytes(&(), "");
+        PROBLEMS.response.assert_bytes(&OwnProblems(Vec::new()), "5b5d");
+        assert!(PROBLEMS.response.read("").unwrap().0.is_empty());
+    }
 }

@@ -3,33 +3,38 @@
 //! A leader that was paused or cut off may have been replaced without knowing it. Each call begins after the request
 //! that it serves, so nothing relies on a lease. A partition that the calls do not confirm, as with peers of 0.7.0,
 //! takes a round of its Raft group. On the shard of the partitions.
-//!
-//! ```text
-//! call 75  request: a list of { group u64, its leader's replica u64, term u64 }
-//!          response: for each, the replica u64 that follows this leader in this term on the asked node, or 0
-//! ```
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::NodeId;
 use raft::driver::Claim;
 use replication::Place;
 use rt::Mutation;
-use wal::{Fields, GroupId, ReplicaId, Term};
+use wal::{GroupId, ReplicaId, Term};
 
 use crate::partition::confirm_leader;
+use crate::shard::rpc::{Rpc, RpcId, Uncounted};
 use crate::shard::Broker;
 
-pub(crate) const WITNESS: u16 = 75;
+/// For each group, the response has the replica on that node which follows this leader in this term, or 0.
+pub(crate) const WITNESS: Rpc<Vec<Leadership>, Uncounted<ReplicaId>> =
+    Rpc::binary(RpcId::ConfirmLeadership);
 /// The most groups in a call. Each step of it then takes a fraction of a millisecond.
 pub(crate) const GROUPS_MAX: usize = 1024;
 /// Rounds of Raft groups for one request. More would count as an overload of the shard.
 const ROUNDS_AT_ONCE: usize = 128;
 /// Beyond three round trips. An isolated leader learns its fate only from the round that follows.
 const PATIENCE: Duration = Duration::from_millis(200);
+
+pub(crate) struct Leadership {
+    group: GroupId,
+    leader: ReplicaId,
+    term: Term,
+}
+
+crate::wire_struct!(Leadership { group, leader, term });
 
 /// A group whose leader waits for a majority.
 struct Doubt {
@@ -92,37 +97,56 @@ async fn ask(
     claims: &[(usize, GroupId, Claim)],
 ) -> Vec<(usize, ReplicaId)> {
     let Some(network) = broker.nodes().network() else { return Vec::new() };
-    let mut request = Vec::new();
-    request.put_u32_le(claims.len() as u32);
-    for (_, group, claim) in claims {
-        [group.0, claim.leader.0, claim.term.0].into_iter().for_each(|it| request.put_u64_le(it));
-    }
+    let request = claims
+        .iter()
+        .map(|&(_, group, Claim { leader, term, .. })| Leadership { group, leader, term })
+        .collect();
     let (place, patience) = (Place::Group(claims[0].1), PATIENCE + 3 * broker.timings().round_trip);
-    let response = network.call(node, place, WITNESS, request.into(), patience).await;
-    let response = response.unwrap_or_default();
-    let replicas = response.as_chunks().0.iter().map(|it| ReplicaId(u64::from_le_bytes(*it)));
+    let response = WITNESS.send(network, node, place, &request, patience).await;
+    let Ok(Uncounted(replicas)) = response else { return Vec::new() };
     claims.iter().map(|(at, ..)| *at).zip(replicas).filter(|(_, it)| it.0 != 0).collect()
 }
 
-pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
-    let claims = Fields::new(body).list(|it| {
-        Ok::<_, wal::FieldError>((GroupId(it.u64()?), ReplicaId(it.u64()?), Term(it.u64()?)))
-    });
-    let claims = claims.ok().filter(|it| it.len() <= GROUPS_MAX)?;
-    let (mut replicas, mut by_shard) = (vec![0; claims.len()], BTreeMap::<_, Vec<_>>::new());
+pub(crate) async fn respond(
+    broker: &Broker,
+    claims: Vec<Leadership>,
+) -> Option<Uncounted<ReplicaId>> {
+    if claims.len() > GROUPS_MAX {
+        return None;
+    }
+    let (mut replicas, mut by_shard) =
+        (vec![ReplicaId(0); claims.len()], BTreeMap::<_, Vec<_>>::new());
     for (at, claim) in claims.into_iter().enumerate() {
-        by_shard.entry(broker.shard_of(claim.0)).or_default().push((at, claim));
+        by_shard.entry(broker.shard_of(claim.group)).or_default().push((at, claim));
     }
     let calls = by_shard.into_iter().map(|(shard, claims)| {
         broker.call(shard, async move |broker| {
-            let witness = |(at, (group, leader, term))| {
+            let witness = |(at, Leadership { group, leader, term })| {
                 Some((at, broker.groups().witness(group, leader, term)?))
             };
             Vec::from_iter(claims.into_iter().filter_map(witness))
         })
     });
     for (at, replica) in rt::join_all(calls).await.into_iter().flatten() {
-        replicas[at] = replica.0;
+        replicas[at] = replica;
     }
-    Some(replicas.into_iter().flat_map(u64::to_le_bytes).collect())
+    Some(Uncounted(replicas))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        let claim = Leadership { group: GroupId(7), leader: ReplicaId(2), term: Term(3) };
+        WITNESS.request.assert_bytes(
+            &vec![claim],
+            "01000000 0700000000000000 0200000000000000 0300000000000000",
+        );
+        WITNESS.response.assert_bytes(
+            &Uncounted(vec![ReplicaId(4), ReplicaId(0)]),
+            "0400000000000000 0000000000000000",
+        );
+    }
 }

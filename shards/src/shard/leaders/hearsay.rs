@@ -3,26 +3,21 @@
 //! If only the link between two nodes is cut, each still leads partitions. Clients that ask the other one must be sent
 //! there, because some of them ask nobody else. `reach.rs` sees to it that the leader of `__meta` hears both.
 //! Such a node also gets replicas of new topics, and cannot be replaced or unregistered. Raft does not use this.
-//!
-//! ```text
-//! call 15  hearsay: list of node i32
-//!                   answer: list of { node i32, its leaders as in notice 1 }, for those that the asked node hears
-//! ```
-//! Numbers are little-endian.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
 use metadata::{NodeId, META_GROUP};
 use replication::{Place, CALL_MAX_BYTES};
-use wal::{FieldError, Fields, GroupId, Term};
+use wal::{GroupId, Term};
 
 use crate::shard::nodes::RemoteLeader;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
-pub(crate) const HEARSAY: u16 = 15;
+/// The response has those of the requested nodes that the responding one hears.
+pub(crate) const HEARSAY: Rpc<Vec<NodeId>, Heard> = Rpc::binary(RpcId::RelayLeaders);
 
 /// Between two questions while nodes are silent.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -56,15 +51,7 @@ async fn ask(broker: &Broker) -> Option<Heard> {
     if silent.is_empty() || !network.is_up(asked) {
         return None;
     }
-    let mut question = BytesMut::new();
-    question.put_u32_le(silent.len() as u32);
-    silent.iter().for_each(|node| question.put_i32_le(node.0));
-    let answer =
-        network.call(asked, Place::Shard(META_SHARD), HEARSAY, question.freeze(), PATIENCE);
-    let one = |fields: &mut Fields<'_>| {
-        Ok::<_, FieldError>((NodeId(fields.i32()?), read_leaders(fields)?))
-    };
-    Fields::new(&answer.await.ok()?).list(one).ok()
+    HEARSAY.send(network, asked, Place::Shard(META_SHARD), &silent, PATIENCE).await.ok()
 }
 
 fn note(broker: &Broker, heard: &Heard) {
@@ -80,42 +67,45 @@ fn note(broker: &Broker, heard: &Heard) {
 }
 
 /// Answers another node. Nodes whose leaders do not fit into the answer are left out.
-pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let asked = Fields::new(question).list(|fields| fields.i32().map(NodeId)).ok()?;
+pub(crate) fn answer(broker: &Broker, asked: Vec<NodeId>) -> Option<Heard> {
     let network = broker.nodes().network()?;
-    let (mut count, mut list) = (0_u32, BytesMut::new());
+    let mut heard = Heard::new();
+    // The response begins with the number of nodes.
+    let mut response_bytes = size_of::<u32>();
     for node in BTreeSet::from_iter(asked).into_iter().filter(|node| network.is_up(*node)) {
         let led = broker.nodes().led_by(node).into_iter();
-        let led = encode_leaders(
-            &led.map(|(group, it)| (group, it.term, it.in_sync)).collect::<Vec<_>>(),
-        );
-        if list.len() + led.len() + 8 <= CALL_MAX_BYTES {
-            count += 1;
-            list.put_i32_le(node.0);
-            list.put_slice(&led);
+        let led = Vec::from_iter(led.map(|(group, it)| (group, it.term, it.in_sync)));
+        let with_node = response_bytes + entry_bytes(&led);
+        if with_node <= CALL_MAX_BYTES {
+            response_bytes = with_node;
+            heard.push((node, led));
         }
     }
-    Some([&count.to_le_bytes(), &list[..]].concat().into())
+    Some(heard)
+}
+
+/// The encoded length of a node's entry in [`Heard`].
+fn entry_bytes(led: &[Led]) -> usize {
+    8 + led.iter().map(|(_, _, in_sync)| 20 + 4 * in_sync.len()).sum::<usize>()
 }
 
 /// A group that a node leads, its term, and the nodes with in-sync replicas.
 pub(crate) type Led = (GroupId, Term, Vec<NodeId>);
 
-pub(crate) fn encode_leaders(led: &[Led]) -> Bytes {
-    let mut out = BytesMut::with_capacity(4 + 32 * led.len());
-    out.put_u32_le(led.len() as u32);
-    for (group, term, in_sync) in led {
-        out.put_u64_le(group.0);
-        out.put_u64_le(term.0);
-        out.put_u32_le(in_sync.len() as u32);
-        in_sync.iter().for_each(|node| out.put_i32_le(node.0));
-    }
-    out.freeze()
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::rpc::Wire;
 
-pub(crate) fn read_leaders(fields: &mut Fields<'_>) -> Result<Vec<Led>, FieldError> {
-    fields.list(|fields| {
-        let (group, term) = (GroupId(fields.u64()?), Term(fields.u64()?));
-        Ok::<_, FieldError>((group, term, fields.list(|fields| fields.i32().map(NodeId))?))
-    })
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        HEARSAY.request.assert_bytes(&vec![NodeId(2)], "01000000 02000000");
+        let entry = (NodeId(2), vec![(GroupId(7), Term(3), vec![NodeId(2), NodeId(4)])]);
+        assert_eq!(entry_bytes(&entry.1), entry.to_bytes().len());
+        HEARSAY.response.assert_bytes(
+            &vec![entry],
+            "01000000 02000000 01000000 0700000000000000 0300000000000000 02000000 \
+             02000000 04000000",
+        );
+    }
 }

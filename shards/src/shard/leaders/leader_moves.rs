@@ -3,26 +3,21 @@
 //! The node that was asked tells the leader, which hands over. A partition returns to its preferred replica by
 //! itself after a while (`in_sync.rs`): a node that is to keep it is told so before it leads.
 //!
-//! ```text
-//! call 3  hand over: group u64, node that is to lead i32, whether it keeps the group u8
-//!                    answer: why it does not, as text; nothing if it leads
-//! call 4  keep:      group u64; the answer is empty
-//! ```
-//! Numbers are little-endian. Both go to the shard that has the group.
+//! Both RPCs go to the shard that has the group.
 
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
 use metadata::{Image, NodeId, META_GROUP};
 use raft::driver::TransferError;
 use replication::Place;
 use thiserror::Error;
-use wal::{FieldError, Fields, GroupId, ReplicaId};
+use wal::{GroupId, ReplicaId};
 
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
 
-pub(crate) const HAND_OVER: u16 = 3;
-pub(crate) const KEEP: u16 = 4;
+pub(crate) const HAND_OVER: Rpc<LeaderMove, Transfer> = Rpc::binary(RpcId::TransferLeadership);
+pub(crate) const KEEP: Rpc<GroupId, ()> = Rpc::binary(RpcId::KeepLeadership);
 
 /// How long a node keeps a group that it was given. Kafka balances leaders at this interval.
 const KEPT_FOR: Duration = Duration::from_secs(300);
@@ -40,6 +35,13 @@ pub struct LeaderMove {
     pub to: NodeId,
     /// Whether it stays there for [`KEPT_FOR`], although another replica is preferred.
     pub is_kept: bool,
+}
+
+/// What the leader has done about a [`LeaderMove`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Transfer {
+    Done,
+    Refused(String),
 }
 
 /// Why a group has no other leader.
@@ -87,10 +89,9 @@ async fn move_leader(broker: &Broker, wanted: LeaderMove) -> Result<(), MoveErro
     } else {
         let network = broker.nodes().network().ok_or(MoveError::NoLeader)?;
         let place = Place::Group(group);
-        let answer = network.call(leader, place, HAND_OVER, encode(&wanted), PATIENCE).await;
-        let reason = answer.map_err(|error| refused(error.to_string()))?;
-        if !reason.is_empty() {
-            return Err(refused(String::from_utf8_lossy(&reason).into_owned()));
+        let response = HAND_OVER.send(network, leader, place, &wanted, PATIENCE).await;
+        if let Transfer::Refused(reason) = response.map_err(|error| refused(error.to_string()))? {
+            return Err(refused(reason));
         }
     }
     while broker.cluster().leader_of(group) != Some(to) {
@@ -114,8 +115,7 @@ async fn hand_over(broker: &Broker, wanted: LeaderMove) -> Result<(), String> {
     broker.nodes().keep(group, None);
     if is_kept {
         let network = broker.nodes().network().ok_or("this node stands alone")?;
-        let group_id = Bytes::copy_from_slice(&group.0.to_le_bytes());
-        let told = network.call(to, Place::Group(group), KEEP, group_id, PATIENCE).await;
+        let told = KEEP.send(network, to, Place::Group(group), &group, PATIENCE).await;
         told.map_err(|error| error.to_string())?;
     }
     loop {
@@ -136,31 +136,44 @@ fn replica_on(image: &Image, group: GroupId, node: NodeId) -> Option<ReplicaId> 
 }
 
 /// Answers the node that was asked.
-pub(crate) async fn answer_hand_over(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let wanted = decode(question).ok()?;
-    let reason = hand_over(broker, wanted).await.err().unwrap_or_default();
-    Some(Bytes::from(reason))
+pub(crate) async fn answer_hand_over(broker: &Broker, wanted: LeaderMove) -> Transfer {
+    hand_over(broker, wanted).await.map_or_else(Transfer::Refused, |()| Transfer::Done)
 }
 
 /// This node is about to lead a group, and keeps it for a while.
-pub(crate) fn answer_keep(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let group = GroupId(Fields::new(question).u64().ok()?);
+pub(crate) fn answer_keep(broker: &Broker, group: GroupId) -> Option<()> {
     broker.nodes().keep(group, Some(broker.shard().now() + KEPT_FOR));
-    Some(Bytes::new())
+    Some(())
 }
 
-fn encode(wanted: &LeaderMove) -> Bytes {
-    let mut out = BytesMut::with_capacity(13);
-    out.put_u64_le(wanted.group.0);
-    out.put_i32_le(wanted.to.0);
-    out.put_u8(wanted.is_kept.into());
-    out.freeze()
+impl Wire for LeaderMove {
+    fn encode(&self, out: &mut Vec<u8>) {
+        (self.group, self.to, self.is_kept).encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(LeaderMove {
+            group: reader.read()?,
+            to: reader.read()?,
+            is_kept: reader.read::<u8>()? != 0,
+        })
+    }
 }
 
-fn decode(question: &[u8]) -> Result<LeaderMove, FieldError> {
-    let mut fields = Fields::new(question);
-    let (group, to) = (GroupId(fields.u64()?), NodeId(fields.i32()?));
-    Ok(LeaderMove { group, to, is_kept: fields.u8()? != 0 })
+/// The reason without a length, or nothing.
+impl Wire for Transfer {
+    fn encode(&self, out: &mut Vec<u8>) {
+        if let Transfer::Refused(reason) = self {
+            out.extend(reason.as_bytes());
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(match &reader.rest()[..] {
+            [] => Transfer::Done,
+            reason => Transfer::Refused(String::from_utf8_lossy(reason).into_owned()),
+        })
+    }
 }
 
 #[cfg(test)]
@@ -170,7 +183,18 @@ mod tests {
     #[test]
     fn moves_are_read_back() {
         let wanted = LeaderMove { group: GroupId(u64::MAX), to: NodeId(7), is_kept: true };
-        assert_eq!(decode(&encode(&wanted)), Ok(wanted));
-        assert!(decode(&encode(&wanted)[..12]).is_err());
+        assert_eq!(LeaderMove::decode(&mut Reader::new(&wanted.to_bytes())), Ok(wanted));
+        assert!(LeaderMove::decode(&mut Reader::new(&wanted.to_bytes().slice(..12))).is_err());
+    }
+
+    #[test]
+    fn the_rpcs_keep_their_bytes() {
+        let wanted = LeaderMove { group: GroupId(7), to: NodeId(2), is_kept: true };
+        HAND_OVER.request.assert_bytes(&wanted, "0700000000000000 02000000 01");
+        assert_eq!(HAND_OVER.request.read("0700000000000000 02000000 09"), Ok(wanted));
+        HAND_OVER.response.assert_bytes(&Transfer::Refused("no".to_owned()), "6e6f");
+        assert_eq!(HAND_OVER.response.read(""), Ok(Transfer::Done));
+        HAND_OVER.response.assert_bytes(&Transfer::Done, "");
+        KEEP.request.assert_bytes(&GroupId(7), "0700000000000000");
     }
 }

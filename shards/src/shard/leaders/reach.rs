@@ -5,36 +5,37 @@
 //! reach a node for a while asks the others whom they reach, and hands over to one that reaches more. A node is
 //! reached if it answers. A node in a better rack must reach as many. So each move raises the number of reached
 //! nodes or improves the rack, and cannot go back and forth. On shard 0.
-//!
-//! ```text
-//! call 5  reach: u8; 0: the empty answer proves that the node is reached
-//!                    1: answer: list of node i32, those that the asked node reaches, itself included
-//! ```
-//! Numbers are little-endian.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
 use metadata::{NodeId, META_GROUP};
-use replication::{CallError, Place};
-use wal::{FieldError, Fields};
+use replication::Place;
 
 use super::leaderships::hand_over;
 use super::settling::Settling;
 use crate::config::LeaderRacks;
 use crate::shard::nodes::links::Links;
 use crate::shard::nodes::view::{NodeView, Reason};
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Trailing, Wire};
 use crate::shard::{Broker, META_SHARD};
 
-pub(crate) const REACH: u16 = 5;
-const ARE_YOU_THERE: u8 = 0;
-const WHOM_DO_YOU_REACH: u8 = 1;
+pub(crate) const REACH: Rpc<Probe, Reached> = Rpc::binary(RpcId::Reach);
 
 /// Between two looks at the followers. What two of them miss is not reached.
 const INTERVAL: Duration = Duration::from_millis(1500);
 /// For an answer that needs no other node.
 const PATIENCE: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy)]
+pub(crate) enum Probe {
+    /// Any response proves that the node is reached.
+    AreYouThere = 0,
+    WhomDoYouReach = 1,
+}
+
+/// Only for [`Probe::WhomDoYouReach`]: the nodes that the responding one reaches, itself included.
+type Reached = Trailing<Vec<NodeId>>;
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -43,7 +44,7 @@ pub(crate) async fn follow(broker: Broker) {
         broker.shard().sleep(INTERVAL).await;
         let before = std::mem::replace(&mut missing, unheard(&broker));
         if missing.intersection(&before).next().is_some() {
-            give_way(&broker).await;
+            transfer_to_best_connected(&broker).await;
         }
         prefer_rack(&broker, &mut settling).await;
         if broker.cluster().view_of(broker.node_id()).has(Reason::SlowDisk) {
@@ -124,8 +125,8 @@ pub(crate) async fn reached_by(broker: &Broker, node: NodeId) -> Option<BTreeSet
     if node == broker.node_id() {
         return Some(reached(broker).await);
     }
-    let answer = ask(broker, node, WHOM_DO_YOU_REACH).await.ok()?;
-    decode(&answer).ok()
+    let Trailing(nodes) = ask(broker, node, Probe::WhomDoYouReach).await?;
+    nodes.map(BTreeSet::from_iter)
 }
 
 /// The members that do not answer this leader of `__meta` as its followers, unless their processes have ended.
@@ -139,7 +140,7 @@ fn unheard(broker: &Broker) -> BTreeSet<NodeId> {
 }
 
 /// Hands over to the node that reaches most others, if this one reaches fewer.
-async fn give_way(broker: &Broker) {
+async fn transfer_to_best_connected(broker: &Broker) {
     let own = reached(broker).await;
     let image = broker.image();
     if own.len() >= image.members().count() {
@@ -164,41 +165,42 @@ async fn give_way(broker: &Broker) {
 async fn reached(broker: &Broker) -> BTreeSet<NodeId> {
     let (image, own) = (broker.image(), broker.node_id());
     let others = image.members().map(|member| member.node).filter(|node| *node != own);
-    let asked = others.map(|node| async move {
-        let answer = ask(broker, node, ARE_YOU_THERE).await;
-        answer.ok().map(|_| node)
-    });
+    let asked =
+        others.map(|node| async move { ask(broker, node, Probe::AreYouThere).await.map(|_| node) });
     let found = rt::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten();
     found.chain([own]).collect()
 }
 
-async fn ask(broker: &Broker, node: NodeId, question: u8) -> Result<Bytes, CallError> {
+async fn ask(broker: &Broker, node: NodeId, probe: Probe) -> Option<Reached> {
     let network = broker.nodes().network().expect("a member of a cluster");
-    // It may have to ask others, too.
-    let patience = PATIENCE * (1 + 2 * u32::from(question));
-    let question = Bytes::copy_from_slice(&[question]);
-    network.call(node, Place::Shard(META_SHARD), REACH, question, patience).await
+    let timeout = match probe {
+        Probe::AreYouThere => PATIENCE,
+        // It has to ask the others, too.
+        Probe::WhomDoYouReach => 3 * PATIENCE,
+    };
+    REACH.send(network, node, Place::Shard(META_SHARD), &probe, timeout).await.ok()
 }
 
 /// Answers another node.
-pub(crate) async fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    match Fields::new(question).u8().ok()? {
-        ARE_YOU_THERE => Some(Bytes::new()),
-        WHOM_DO_YOU_REACH => Some(encode(&reached(broker).await)),
-        _ => None,
+pub(crate) async fn answer(broker: &Broker, probe: Probe) -> Reached {
+    Trailing(match probe {
+        Probe::AreYouThere => None,
+        Probe::WhomDoYouReach => Some(Vec::from_iter(reached(broker).await)),
+    })
+}
+
+impl Wire for Probe {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.push(*self as u8);
     }
-}
 
-fn encode(nodes: &BTreeSet<NodeId>) -> Bytes {
-    let mut out = BytesMut::with_capacity(4 + 4 * nodes.len());
-    out.put_u32_le(nodes.len() as u32);
-    nodes.iter().for_each(|node| out.put_i32_le(node.0));
-    out.freeze()
-}
-
-fn decode(answer: &[u8]) -> Result<BTreeSet<NodeId>, FieldError> {
-    let nodes = Fields::new(answer).list(|fields| fields.i32().map(NodeId))?;
-    Ok(nodes.into_iter().collect())
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        match reader.read::<u8>()? {
+            0 => Ok(Probe::AreYouThere),
+            1 => Ok(Probe::WhomDoYouReach),
+            _ => Err(Malformed::Value),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -207,8 +209,17 @@ mod tests {
 
     #[test]
     fn nodes_are_read_back() {
-        let nodes = BTreeSet::from([1, 7].map(NodeId));
-        assert_eq!(decode(&encode(&nodes)), Ok(nodes.clone()));
-        assert!(decode(&encode(&nodes)[..9]).is_err());
+        let nodes = Trailing(Some(vec![NodeId(1), NodeId(7)]));
+        REACH.response.assert_bytes(&nodes, "02000000 01000000 07000000");
+        assert_eq!(REACH.response.read("02000000 01000000 07000000"), Ok(nodes));
+        assert_eq!(REACH.response.read("02000000 01000000 07"), Ok(Trailing(None)));
+    }
+
+    #[test]
+    fn probes_keep_their_bytes() {
+        REACH.request.assert_bytes(&Probe::AreYouThere, "00");
+        REACH.request.assert_bytes(&Probe::WhomDoYouReach, "01");
+        REACH.response.assert_bytes(&Trailing(None), "");
+        assert!(REACH.request.read("02").is_err());
     }
 }

@@ -3,28 +3,31 @@
 //! Registering an address needs the metadata quorum, which cannot form if most voters have moved. So a node takes the
 //! address that a member states in any message of `bootstrap`, and asks the nodes that it reaches about those that it
 //! does not. One working address, such as that of `join`, then reconnects all members. Nothing is stored.
-//!
-//! ```text
-//! call 55  request:  empty
-//!          response: list of { node i32, uuid 16 bytes, Raft address str }, the members that the asked node reaches
-//! ```
-//! Numbers are little-endian.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
 use metadata::{Image, NodeId};
 use replication::{NodeUuid, Peer, Place};
-use wal::{FieldError, Fields};
 
 use super::raft_address;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
-pub(crate) const ADDRESSES: u16 = 55;
+/// The members that the responding node reaches.
+pub(crate) const ADDRESSES: Rpc<(), Vec<MemberAddress>> = Rpc::binary(RpcId::Addresses);
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) struct MemberAddress {
+    node: NodeId,
+    uuid: [u8; 16],
+    /// Of its Raft port.
+    address: String,
+}
+
+crate::wire_struct!(MemberAddress { node, uuid, address });
 
 /// Each member's new address, and the registered one that it replaces. A new registration makes the entry obsolete.
 #[derive(Default)]
@@ -65,19 +68,20 @@ pub(crate) async fn follow(broker: Broker) {
             continue;
         }
         let (asked, place) = (up[turn % up.len()], Place::Shard(META_SHARD));
-        let Ok(response) = network.call(asked, place, ADDRESSES, Bytes::new(), TIMEOUT).await
-        else {
+        let Ok(members) = ADDRESSES.send(network, asked, place, &(), TIMEOUT).await else {
             continue;
         };
-        let (image, peers) = (broker.controller().image(), decode(&response).unwrap_or_default());
-        for peer in peers.into_iter().filter(|peer| !nodes.is_alive(peer.node)) {
-            nodes.note_address(&image, peer);
+        let image = broker.controller().image();
+        for MemberAddress { node, uuid, address } in members {
+            if !nodes.is_alive(node) {
+                nodes.note_address(&image, Peer { node, uuid: Some(NodeUuid(uuid)), address });
+            }
         }
     }
 }
 
 /// Configured and discovered addresses are left out, because they may be valid only from this node.
-pub(crate) fn respond(broker: &Broker) -> Bytes {
+pub(crate) fn respond(broker: &Broker) -> Vec<MemberAddress> {
     let (image, nodes) = (broker.controller().image(), broker.nodes());
     let moved = nodes.inner.addresses.current(&image);
     let address = |node| match moved.iter().find(|peer| peer.node == node) {
@@ -85,20 +89,27 @@ pub(crate) fn respond(broker: &Broker) -> Bytes {
         None => registered(&image, node),
     };
     let reached = image.members().filter(|member| nodes.is_alive(member.node));
-    let reached: Vec<_> = reached.filter_map(|it| Some((it, address(it.node)?))).collect();
-    let mut out = (reached.len() as u32).to_le_bytes().to_vec();
-    for (member, address) in reached {
-        out.put_i32_le(member.node.0);
-        out.put_slice(member.uuid.as_bytes());
-        out.put_u32_le(address.len() as u32);
-        out.put_slice(address.as_bytes());
-    }
-    out.into()
+    reached
+        .filter_map(|it| {
+            Some(MemberAddress {
+                node: it.node,
+                uuid: it.uuid.into_bytes(),
+                address: address(it.node)?,
+            })
+        })
+        .collect()
 }
 
-fn decode(response: &[u8]) -> Result<Vec<Peer>, FieldError> {
-    Fields::new(response).list(|fields| {
-        let (node, uuid) = (NodeId(fields.i32()?), Some(NodeUuid(fields.array()?)));
-        Ok(Peer { node, uuid, address: fields.string()? })
-    })
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        let member = MemberAddress { node: NodeId(2), uuid: [0xab; 16], address: "a:1".to_owned() };
+        ADDRESSES.response.assert_bytes(
+            &vec![member],
+            "01000000 02000000 abababababababababababababababab 03000000 613a31",
+        );
+    }
 }

@@ -9,7 +9,6 @@ pub(crate) mod clocks;
 pub(crate) mod departures;
 pub(crate) mod distances;
 mod gaps;
-pub(crate) mod json_calls;
 mod last_leaders;
 pub(crate) mod links;
 pub mod orders;

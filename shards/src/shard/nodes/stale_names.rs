@@ -3,25 +3,20 @@
 //! A restarted node knows neither its own earlier address nor those of the others. So each node that
 //! has seen a change tells all nodes, until `address.change.leader.delay.ms` has passed. Nothing is
 //! stored. Every shard has a [`StaleNames`], and [`follow`] runs on shard 0.
-//!
-//! ```text
-//! notice 11  node i32, little-endian: its name is stale
-//! ```
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
 use metadata::{Image, NodeId, RAFT_ENDPOINT};
 use rt::Instant;
-use wal::Fields;
 
 use crate::config::{broker, BrokerView};
+use crate::shard::rpc::{OneWay, OneWayId};
 use crate::shard::Broker;
 
-pub(crate) const STALE_NAME: u16 = 11;
+pub(crate) const STALE_NAME: OneWay<NodeId> = OneWay::new(OneWayId::StaleName);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A notice counts for this long, so one may be lost or late.
 const NOTICE_VALID_FOR: Duration = Duration::from_secs(3);
@@ -36,9 +31,8 @@ impl StaleNames {
     }
 }
 
-pub(crate) fn note(broker: &Broker, notice: &[u8]) {
-    let node = Fields::new(notice).i32().map(NodeId).ok();
-    if let Some(node) = node.filter(|node| broker.image().broker(*node).is_some()) {
+pub(crate) fn note(broker: &Broker, node: NodeId) {
+    if broker.image().broker(node).is_some() {
         let until = broker.shard().now() + NOTICE_VALID_FOR;
         broker.nodes().inner.stale_names.0.borrow_mut().insert(node, until);
     }
@@ -64,14 +58,10 @@ pub(crate) async fn follow(broker: Broker) {
             }
         }
         changed_at.retain(|_, since| now < *since + delay(&broker, &image));
-        for node in changed_at.keys() {
-            let notice = Bytes::copy_from_slice(&node.0.to_le_bytes());
-            network
-                .peers()
-                .into_iter()
-                .for_each(|peer| network.notify(peer, STALE_NAME, notice.clone()));
+        for &node in changed_at.keys() {
+            STALE_NAME.broadcast(network, &node);
             let note_here = move |broker: Broker| {
-                note(&broker, &notice);
+                note(&broker, node);
                 std::future::ready(())
             };
             broker.call_all(note_here).await;

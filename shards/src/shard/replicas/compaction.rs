@@ -4,30 +4,23 @@
 //! Before a pass, each replica, leader or not, asks all others. It keeps the entries that a live
 //! one lacks, and sets delete horizons only where all of them are compacted, dead ones included. The bucket counts
 //! as one more (`backup/bucket/sealing.rs`).
-//!
-//! ```text
-//! question: group u64, replica that is asked u64
-//! answer:   its last committed entry u64, its clean offset i64, its clock in ms i64,
-//!           1 if it has no room for the snapshot that it needs, else 0 u8;
-//!           none if that replica does not run here
-//! ```
-//! Numbers are little-endian.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use log::{Compacted, CompactionLimits, Offset, PartitionLog, ReadError};
 use metadata::{NodeId, Replica};
 use replication::Place;
-use wal::{Fields, GroupId, Index, Owner, ReplicaId};
+use wal::{GroupId, Index, Owner};
 
 use crate::partition::{Partition, PartitionRef};
 use crate::shard::disks::backlog;
 use crate::shard::disks::slow::unless_hanging;
 use crate::shard::feature::{Archive, CompactionBounds};
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
 
-pub(crate) const PROGRESS: u16 = 8;
+/// A node on which that replica does not run rejects it.
+pub(crate) const PROGRESS: Rpc<Owner, Progress> = Rpc::binary(RpcId::CompactionProgress);
 
 /// The pause is taken in steps of this length at most, so that a change of it, or a lack of
 /// space, has a prompt effect.
@@ -209,11 +202,30 @@ struct Others {
 
 /// The answer of one replica. Of one that gives none, the worst is assumed.
 #[derive(Default)]
-struct Progress {
+pub(crate) struct Progress {
     committed: Index,
     clean: Offset,
     wall_ms: i64,
+    /// It has no free space for the snapshot that it needs.
     lacks_room: bool,
+}
+
+impl Wire for Progress {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.committed.encode(out);
+        self.clean.encode(out);
+        self.wall_ms.encode(out);
+        self.lacks_room.encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Progress {
+            committed: reader.read()?,
+            clean: reader.read()?,
+            wall_ms: reader.read()?,
+            lacks_room: reader.read::<u8>()? == 1,
+        })
+    }
 }
 
 /// `None` if the partition is deleted.
@@ -245,23 +257,12 @@ async fn ask_all(broker: &Broker, log: &PartitionLog) -> Option<Others> {
 
 async fn ask(broker: &Broker, group: GroupId, replica: &Replica) -> Option<Progress> {
     let network = broker.nodes().network().filter(|network| network.is_up(replica.node))?;
-    let question = [group.0, replica.id.0].into_iter().flat_map(u64::to_le_bytes).collect();
-    let answer = network.call(replica.node, Place::Group(group), PROGRESS, question, PATIENCE);
-    let answer = answer.await.ok()?;
-    let mut fields = Fields::new(&answer);
-    let (committed, clean) = (Index(fields.u64().ok()?), Offset(fields.i64().ok()?));
-    Some(Progress {
-        committed,
-        clean,
-        wall_ms: fields.i64().ok()?,
-        lacks_room: fields.u8().ok()? == 1,
-    })
+    let owner = Owner { group, replica: replica.id };
+    PROGRESS.send(network, replica.node, Place::Group(group), &owner, PATIENCE).await.ok()
 }
 
 /// Answers another node.
-pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let mut fields = Fields::new(question);
-    let (group, replica) = (GroupId(fields.u64().ok()?), ReplicaId(fields.u64().ok()?));
+pub(crate) fn answer(broker: &Broker, Owner { group, replica }: Owner) -> Option<Progress> {
     let partition = broker.partition(group)?;
     let partition = partition.borrow();
     if partition.identity().owner.replica != replica || partition.failure().is_some() {
@@ -271,6 +272,30 @@ pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let (committed, _) = log.last_entry();
     let clean = log.compacted().clean.max(log.log_start());
     let wall_ms = broker.shard().wall_ms();
-    let numbers = [committed.0.to_le_bytes(), clean.0.to_le_bytes(), wall_ms.to_le_bytes()];
-    Some(numbers.into_iter().flatten().chain([u8::from(log.lacks_room())]).collect())
+    Some(Progress { committed, clean, wall_ms, lacks_room: log.lacks_room() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        PROGRESS.request.assert_bytes(
+            &Owner { group: GroupId(7), replica: wal::ReplicaId(2) },
+            "0700000000000000 0200000000000000",
+        );
+        let progress =
+            Progress { committed: Index(9), clean: Offset(4), wall_ms: 5, lacks_room: true };
+        PROGRESS
+            .response
+            .assert_bytes(&progress, "0900000000000000 0400000000000000 0500000000000000 01");
+        assert!(
+            !PROGRESS
+                .response
+                .read("0900000000000000 0400000000000000 0500000000000000 02")
+                .unwrap()
+                .lacks_room
+        );
+    }
 }

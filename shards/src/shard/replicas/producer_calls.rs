@@ -1,23 +1,13 @@
 //! How a replica that takes over a snapshot gets the producers and the compacted batches of another one.
 //! On the partition's shard of both nodes.
-//!
-//! ```text
-//! question: group u64, replica that is asked u64, after index u64
-//! answer:   up to index u64, is complete u8, a piece of the states (`partition/producers/snapshot.rs`);
-//!           none if that replica does not run here
-//! question: group u64, replica that is asked u64, swaps u64, offset i64, bytes to skip u64
-//! answer:   bytes of batches (`PartitionLog::read_old`); none if that replica has compacted since,
-//!           or cannot read them
-//! ```
-//! Numbers are little-endian.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use log::{CopyLimits, Local, Offset};
-use replication::{Place, BULK_KINDS};
-use wal::{FieldError, Fields, GroupId, Index, Owner, ReplicaId};
+use replication::Place;
+use wal::{GroupId, Index, Owner, ReplicaId};
 
 use crate::partition::log_archive::{ChangesRead, Replicas};
 use crate::partition::producers::Changes;
@@ -25,10 +15,13 @@ use crate::partition::PartitionRef;
 use crate::shard::leaders::leaderships;
 use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::nodes::Nodes;
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcError, RpcId, Wire};
 use crate::shard::Broker;
 
-pub(crate) const PRODUCERS: u16 = BULK_KINDS + 1;
-pub(crate) const BATCHES: u16 = BULK_KINDS + 2;
+/// The changes of the producer states after an index. A node on which that replica does not run rejects it.
+pub(crate) const PRODUCERS: Rpc<(Owner, Index), Changes> = Rpc::binary(RpcId::ProducerStates);
+/// What `PartitionLog::read_old` returns. A replica that has compacted since, or cannot read them, rejects it.
+pub(crate) const BATCHES: Rpc<BatchesRequest, Bytes> = Rpc::binary(RpcId::CompactedBatches);
 /// The longest piece of the states in an answer.
 const PIECE_MAX_BYTES: usize = 1 << 20;
 /// For a piece of the usual size.
@@ -38,6 +31,15 @@ const THROTTLED_PAUSES: u32 = 10;
 const THROTTLED_PAUSE: Duration = Duration::from_millis(10);
 /// Each piece reads at least one whole batch, so shorter ones would repeat more of that.
 const THROTTLED_PIECE_MIN_BYTES: u64 = 32 << 10;
+
+pub(crate) struct BatchesRequest {
+    of: Owner,
+    swaps: u64,
+    from: Offset,
+    skip_bytes: u64,
+}
+
+crate::wire_struct!(BatchesRequest { of, swaps, from, skip_bytes });
 
 /// The replicas of this shard's partitions on other nodes. Partitions keep it, so it must not hold the
 /// broker, which keeps the partitions.
@@ -61,22 +63,24 @@ impl OtherReplicas {
         }
     }
 
-    fn ask(&self, of: Owner, kind: u16, numbers: &[u64]) -> Local<'static, Result<Bytes, String>> {
+    fn ask<Q, R>(
+        &self,
+        of: Owner,
+        rpc: &'static Rpc<Q, R>,
+        request: Q,
+    ) -> Local<'static, Result<R, String>> {
         let node =
             self.metadata.with_image(|image| self.nodes.node_of(image, of.group, of.replica));
-        let question = [of.group.0, of.replica.0]
-            .iter()
-            .chain(numbers)
-            .flat_map(|it| it.to_le_bytes())
-            .collect();
         let (nodes, patience) = (self.nodes.clone(), self.patience);
         Box::pin(async move {
             let node = node.ok_or_else(|| format!("no node is known to have {of}"))?;
             let network = nodes.network().ok_or("this node has no peers")?;
-            network
-                .call(node, Place::Group(of.group), kind, question, patience)
-                .await
-                .map_err(|error| error.to_string())
+            let response =
+                rpc.send(network, node, Place::Group(of.group), &request, patience).await;
+            response.map_err(|error| match error {
+                RpcError::Transport(error) => error.to_string(),
+                RpcError::Malformed(error) => format!("{of} gave a malformed response: {error}"),
+            })
         })
     }
 }
@@ -99,11 +103,7 @@ impl Replicas for OtherReplicas {
     }
 
     fn producers(&self, of: Owner, after: Index) -> ChangesRead {
-        let answer = self.ask(of, PRODUCERS, &[after.0]);
-        Box::pin(async move {
-            decode(&answer.await?)
-                .map_err(|error| format!("{of} gave a malformed response: {error}"))
-        })
+        self.ask(of, &PRODUCERS, (of, after))
     }
 
     fn old_batches(
@@ -113,27 +113,28 @@ impl Replicas for OtherReplicas {
         from: Offset,
         skip: usize,
     ) -> Local<'static, Result<Bytes, String>> {
-        self.ask(of, BATCHES, &[swaps, from.0 as u64, skip as u64])
+        self.ask(of, &BATCHES, BatchesRequest { of, swaps, from, skip_bytes: skip as u64 })
     }
 }
 
-/// Answers another node.
-pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
-    let mut fields = Fields::new(question);
-    let mut number = || fields.u64().ok();
-    let (partition, replica) = (broker.partition(GroupId(number()?))?, ReplicaId(number()?));
-    if partition.borrow().identity().owner.replica != replica
-        || partition.borrow().failure().is_some()
-    {
-        return None;
-    }
-    if kind == PRODUCERS {
-        return Some(encode(
-            &partition.borrow().producers().changes(Index(number()?), PIECE_MAX_BYTES),
-        ));
-    }
+fn running(broker: &Broker, of: Owner) -> Option<PartitionRef> {
+    broker.partition(of.group).filter(|partition| {
+        let partition = partition.borrow();
+        partition.identity().owner.replica == of.replica && partition.failure().is_none()
+    })
+}
+
+/// Responds to another node.
+pub(crate) fn read_producers(broker: &Broker, of: Owner, after: Index) -> Option<Changes> {
+    Some(running(broker, of)?.borrow().producers().changes(after, PIECE_MAX_BYTES))
+}
+
+/// Responds to another node.
+pub(crate) async fn read_batches(broker: &Broker, request: BatchesRequest) -> Option<Bytes> {
+    let BatchesRequest { of, swaps, from, skip_bytes } = request;
+    let skip = skip_bytes as usize;
+    let partition = running(broker, of)?;
     let log = partition.borrow().log().clone();
-    let (swaps, from, skip) = (number()?, Offset(number()? as i64), number()? as usize);
     let group = log.identity().owner.group;
     partition.borrow_mut().snapshot_asked_at = Some(broker.shard().now());
     let allowed = allowed_bytes(broker, group).await;
@@ -174,19 +175,21 @@ fn let_another_send(broker: &Broker, partition: &PartitionRef) {
     }
 }
 
-fn encode(changes: &Changes) -> Bytes {
-    let mut out = BytesMut::with_capacity(9 + changes.bytes.len());
-    out.put_u64_le(changes.up_to.0);
-    out.put_u8(changes.complete.into());
-    out.put_slice(&changes.bytes);
-    out.freeze()
-}
+/// `partition/producers/snapshot.rs` has the format of the states.
+impl Wire for Changes {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.up_to.encode(out);
+        self.complete.encode(out);
+        out.extend_from_slice(&self.bytes);
+    }
 
-fn decode(answer: &[u8]) -> Result<Changes, FieldError> {
-    let mut fields = Fields::new(answer);
-    let (up_to, complete) = (Index(fields.u64()?), fields.u8()? != 0);
-    let bytes = fields.bytes(fields.remaining())?.to_vec();
-    Ok(Changes { bytes, up_to, complete })
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Changes {
+            up_to: reader.read()?,
+            complete: reader.read::<u8>()? != 0,
+            bytes: reader.rest().to_vec(),
+        })
+    }
 }
 
 #[cfg(test)]
@@ -196,7 +199,23 @@ mod tests {
     #[test]
     fn changes_are_read_back() {
         let changes = Changes { bytes: vec![1, 2, 3], up_to: Index(77), complete: true };
-        assert_eq!(decode(&encode(&changes)), Ok(changes.clone()));
-        assert!(decode(&encode(&changes)[..8]).is_err());
+        assert_eq!(Changes::decode(&mut Reader::new(&changes.to_bytes())), Ok(changes.clone()));
+        assert!(Changes::decode(&mut Reader::new(&changes.to_bytes().slice(..8))).is_err());
+    }
+
+    #[test]
+    fn the_rpcs_keep_their_bytes() {
+        let of = Owner { group: GroupId(7), replica: ReplicaId(2) };
+        PRODUCERS
+            .request
+            .assert_bytes(&(of, Index(9)), "0700000000000000 0200000000000000 0900000000000000");
+        let changes = Changes { bytes: vec![1, 2, 3], up_to: Index(77), complete: true };
+        PRODUCERS.response.assert_bytes(&changes, "4d00000000000000 01 010203");
+        let request = BatchesRequest { of, swaps: 3, from: Offset(4), skip_bytes: 5 };
+        BATCHES.request.assert_bytes(
+            &request,
+            "0700000000000000 0200000000000000 0300000000000000 0400000000000000 \
+             0500000000000000",
+        );
     }
 }

@@ -1,23 +1,19 @@
 //! The replica from which a damaged one is to be filled reads all its records first. Until somebody has read them,
 //! a replica only seems whole, and the damaged one may have the last good copy.
-//!
-//! ```text
-//! call 11  question: group u64, replica u64; it goes to the shard of the group, and is repeated
-//!          answer:   1 if that replica has just been read without a fault, else 0 (u8)
-//! ```
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use metadata::NodeId;
 use replication::Place;
-use wal::{Fields, GroupId, ReplicaId};
+use wal::{GroupId, Owner, ReplicaId};
 
 use super::scan::scan;
 use crate::partition::Verification;
+use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
-pub(crate) const VERIFY: u16 = 11;
+/// Whether that replica has just been read without a fault. It goes to the shard of the group, and is repeated.
+pub(crate) const VERIFY: Rpc<Owner, bool> = Rpc::binary_with_exact_response(RpcId::VerifyReplica);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The result holds for this time plus the duration of the read, so that the results of several
 /// replicas overlap.
@@ -32,17 +28,14 @@ pub(crate) async fn is_verified(
     (node, replica): (NodeId, ReplicaId),
 ) -> bool {
     let Some(network) = broker.nodes().network() else { return false };
-    let question: Bytes = [group.0, replica.0].into_iter().flat_map(u64::to_le_bytes).collect();
+    let owner = Owner { group, replica };
     if node == broker.node_id() {
-        return answer(broker, &question).is_some_and(|answer| answer[..] == [1]);
+        return answer(broker, owner).unwrap_or(false);
     }
-    let answer = network.call(node, Place::Group(group), VERIFY, question, PATIENCE).await;
-    answer.is_ok_and(|answer| answer[..] == [1])
+    VERIFY.send(network, node, Place::Group(group), &owner, PATIENCE).await.unwrap_or(false)
 }
 
-pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let mut fields = Fields::new(question);
-    let (group, replica) = (GroupId(fields.u64().ok()?), ReplicaId(fields.u64().ok()?));
+pub(crate) fn answer(broker: &Broker, Owner { group, replica }: Owner) -> Option<bool> {
     let partition =
         broker.partition(group).filter(|it| it.borrow().identity().owner.replica == replica)?;
     let now = broker.shard().now();
@@ -64,5 +57,21 @@ pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
         };
         shard.spawn(verifying).detach();
     }
-    Some(Bytes::copy_from_slice(&[is_verified.into()]))
+    Some(is_verified)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        VERIFY.request.assert_bytes(
+            &Owner { group: GroupId(7), replica: ReplicaId(2) },
+            "0700000000000000 0200000000000000",
+        );
+        VERIFY.response.assert_bytes(&true, "01");
+        VERIFY.response.assert_bytes(&false, "00");
+        assert!(VERIFY.response.read("01 00").is_err());
+    }
 }

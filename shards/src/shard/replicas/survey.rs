@@ -1,24 +1,17 @@
 //! Asks the nodes of some partitions what their replicas have. Any shard asks, and shard 0 answers for its node.
-//!
-//! ```text
-//! call 10  question: list<group u64>
-//!          answer:   list<{group u64, replica u64, condition u8: 0 whole | 1 unreadable | 2 offline, term u64,
-//!                    term and index of the last entry u64 u64, high watermark i64, bytes u64, trouble str,
-//!                    voters u32, list<replica u64 of a voter that runs>}>; only a leader names voters
-//! ```
-//! Numbers are little-endian. A replica that is not open yet is missing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
 use metadata::{Image, NodeId};
 use replication::Place;
-use wal::{FieldError, Fields, GroupId, Index, ReplicaId, Term};
+use wal::{GroupId, Index, ReplicaId, Term};
 
+use crate::shard::rpc::{Malformed, Reader, Rpc, RpcError, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 
-pub(crate) const SURVEY: u16 = 10;
+/// A replica that is not open yet is missing from the response.
+pub(crate) const SURVEY: Rpc<Vec<GroupId>, Reports> = Rpc::binary(RpcId::ReplicaStates);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Groups in one question, and the length of a text in the answer, so that it fits into a call.
 const GROUPS_MAX: usize = 500;
@@ -119,21 +112,18 @@ async fn ask(broker: Broker, node: NodeId, groups: Vec<GroupId>) -> Reports {
     };
     let mut all = Vec::new();
     for some in groups.chunks(GROUPS_MAX) {
-        let mut question = (some.len() as u32).to_le_bytes().to_vec();
-        some.iter().for_each(|group| question.put_u64_le(group.0));
-        match network.call(node, Place::Shard(META_SHARD), SURVEY, question.into(), PATIENCE).await
-        {
-            Ok(answer) => all.extend(decode(&answer).unwrap_or_default()),
-            Err(_) => break,
+        match SURVEY.send(network, node, Place::Shard(META_SHARD), &some.to_vec(), PATIENCE).await {
+            Ok(reports) => all.extend(reports),
+            Err(RpcError::Malformed(_)) => {}
+            Err(RpcError::Transport(_)) => break,
         }
     }
     all
 }
 
-pub(crate) async fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let groups = Fields::new(question).list(|fields| fields.u64().map(GroupId)).ok()?;
+pub(crate) async fn answer(broker: &Broker, groups: Vec<GroupId>) -> Option<Reports> {
     let groups = Some(groups).filter(|groups| groups.len() <= GROUPS_MAX)?;
-    Some(encode(&reports(broker, groups).await))
+    Some(reports(broker, groups).await)
 }
 
 async fn reports(broker: &Broker, groups: Vec<GroupId>) -> Reports {
@@ -180,45 +170,36 @@ fn report(
     })
 }
 
-fn encode(reports: &Reports) -> Bytes {
-    let mut out = (reports.len() as u32).to_le_bytes().to_vec();
-    for (group, report) in reports {
-        out.put_u64_le(group.0);
-        out.put_u64_le(report.replica.0);
-        out.put_u8(report.condition as u8);
-        let (term, index) = report.last_entry;
-        [report.term.0, term.0, index.0].into_iter().for_each(|number| out.put_u64_le(number));
-        out.put_i64_le(report.high_watermark);
-        out.put_u64_le(report.bytes);
-        out.put_u32_le(report.trouble.len() as u32);
-        out.put_slice(report.trouble.as_bytes());
-        out.put_u32_le(report.voters as u32);
-        out.put_u32_le(report.live_voters.len() as u32);
-        report.live_voters.iter().for_each(|id| out.put_u64_le(id.0));
+impl Wire for Report {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.replica.encode(out);
+        out.push(self.condition as u8);
+        self.term.encode(out);
+        self.last_entry.encode(out);
+        self.high_watermark.encode(out);
+        self.bytes.encode(out);
+        self.trouble.encode(out);
+        (self.voters as u32).encode(out);
+        self.live_voters.encode(out);
     }
-    out.into()
-}
 
-fn decode(answer: &[u8]) -> Result<Reports, FieldError> {
-    Fields::new(answer).list(|fields| {
-        let group = GroupId(fields.u64()?);
-        let report = Report {
-            replica: ReplicaId(fields.u64()?),
-            condition: match fields.u8()? {
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Report {
+            replica: reader.read()?,
+            condition: match reader.read::<u8>()? {
                 0 => Condition::Whole,
                 1 => Condition::Unreadable,
                 _ => Condition::Offline,
             },
-            term: Term(fields.u64()?),
-            last_entry: (Term(fields.u64()?), Index(fields.u64()?)),
-            high_watermark: fields.i64()?,
-            bytes: fields.u64()?,
-            trouble: fields.string()?,
-            voters: fields.u32()? as usize,
-            live_voters: fields.list(|fields| fields.u64().map(ReplicaId))?,
-        };
-        Ok((group, report))
-    })
+            term: reader.read()?,
+            last_entry: reader.read()?,
+            high_watermark: reader.read()?,
+            bytes: reader.read()?,
+            trouble: reader.read()?,
+            voters: reader.read::<u32>()? as usize,
+            live_voters: reader.read()?,
+        })
+    }
 }
 
 #[cfg(test)]
@@ -232,10 +213,32 @@ mod tests {
         let leader = Report { voters: 3, live_voters, bytes: 9, ..of(1) };
         let damaged = Report { condition: Condition::Unreadable, trouble: "bit".into(), ..of(2) };
         let reports = vec![(group, leader.clone()), (group, damaged.clone())];
-        assert_eq!(decode(&encode(&reports)), Ok(reports));
+        assert_eq!(Reader::new(&reports.to_bytes()).read::<Reports>(), Ok(reports));
         let reports = [(NodeId(1), leader), (NodeId(2), damaged), (NodeId(3), of(4))];
         let survey = Survey { reports: [(group, reports.into())].into() };
         assert!(survey.has_majority(group, Some(NodeId(3))));
         assert!(!survey.has_majority(group, Some(NodeId(2))), "node 3 has a new replica by now");
+    }
+
+    #[test]
+    fn the_rpc_keeps_its_bytes() {
+        SURVEY.request.assert_bytes(&vec![GroupId(7)], "01000000 0700000000000000");
+        let report = Report {
+            replica: ReplicaId(2),
+            condition: Condition::Unreadable,
+            term: Term(4),
+            last_entry: (Term(3), Index(9)),
+            high_watermark: 5,
+            bytes: 6,
+            trouble: "bit".to_owned(),
+            voters: 3,
+            live_voters: vec![ReplicaId(8)],
+        };
+        SURVEY.response.assert_bytes(
+            &vec![(GroupId(7), report)],
+            "01000000 0700000000000000 0200000000000000 01 0400000000000000 \
+             0300000000000000 0900000000000000 0500000000000000 0600000000000000 \
+             03000000 626974 03000000 01000000 0800000000000000",
+        );
     }
 }
