@@ -7,9 +7,11 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use bytes::Bytes;
 use hdrhistogram::Histogram;
 use rt::{Instant, Shard};
 
+use super::generator::{self, Response, Workload};
 use super::lane::{together, Lane, Values};
 use super::plan::Plan;
 use super::throughput::{take_throttled, Clock, Limit};
@@ -51,7 +53,12 @@ pub(crate) async fn measure(
     let tally = Tally { latency: histogram(), lateness: histogram(), records: 0, bytes: 0 };
     let (stride, tally) = (lanes.len() as u64, RefCell::new(tally));
     let phase = Phase { shard, plan, values, schedule, stride, tally };
-    together(lanes.iter_mut().zip(0..).map(|(lane, first)| phase.pace(lane, first))).await?;
+    together(lanes.iter_mut().zip(0..).map(|(lane, first)| {
+        let batch = Batch { count: 0, bytes: 0, lateness: Duration::ZERO };
+        let paced = Paced { phase: &phase, next: first, possible: schedule.start, batch };
+        generator::run(shard, lane, paced)
+    }))
+    .await?;
 
     let (end, tally) = (shard.now(), phase.tally.into_inner());
     if tally.latency.is_empty() {
@@ -120,45 +127,65 @@ struct Tally {
     bytes: u64,
 }
 
-impl Phase<'_> {
-    /// Writes the records of one lane, beginning with `next`.
-    async fn pace(&self, lane: &mut Lane, mut next: u64) -> Result<(), Failure> {
-        let Phase { shard, plan, schedule, stride, .. } = self;
+/// The records of one lane.
+struct Paced<'a> {
+    phase: &'a Phase<'a>,
+    /// The first record that is not acknowledged.
+    next: u64,
+    /// The earliest time at which its request could have been ready.
+    possible: Instant,
+    batch: Batch,
+}
+
+/// The batch in flight, which begins with `next`.
+struct Batch {
+    count: u64,
+    bytes: u64,
+    lateness: Duration,
+}
+
+impl Workload for Paced<'_> {
+    fn next_due(&mut self, _sent: usize) -> Option<Instant> {
+        let Phase { shard, schedule, .. } = self.phase;
+        let now = shard.now();
+        let due = schedule.due(self.next);
+        self.possible = due.max(now);
         let deadline = schedule.due(schedule.records) + CATCH_UP_LIMIT;
-        for partition in lane.partitions.clone().into_iter().cycle() {
-            if next >= schedule.records || shard.now() >= deadline {
-                break;
-            }
-            let possible = schedule.due(next).max(shard.now());
-            shard.sleep_until(schedule.due(next)).await;
-            let due = schedule.last_due(shard.now()).saturating_sub(next) / stride + 1;
-            let count = due.min(plan.batch_records());
-            let batch = self.values.batch(count, shard.wall_ms())?;
-            let bytes = batch.len() as u64;
-            let request = lane.produce_request(partition, batch, plan.acks)?;
-            let lateness = shard.now().saturating_since(possible);
-            lane.send(request).await?;
-            lane.acknowledged(partition).await?;
-            self.count(next, count, bytes, lateness);
-            next += count * stride;
-        }
-        Ok(())
+        (self.next < schedule.records && now < deadline).then_some(due)
     }
 
-    /// Counts a batch that has just been acknowledged.
-    fn count(&self, first: u64, count: u64, bytes: u64, lateness: Duration) {
-        let (now, mut tally) = (self.shard.now(), self.tally.borrow_mut());
+    fn request(&mut self, lane: &Lane, partition: i32) -> Result<Bytes, Failure> {
+        let Phase { shard, plan, values, schedule, stride, .. } = self.phase;
+        let due = schedule.last_due(shard.now()).saturating_sub(self.next) / stride + 1;
+        let count = due.min(plan.batch_records());
+        let batch = values.batch(count, shard.wall_ms())?;
+        let bytes = batch.len() as u64;
+        let request = lane.produce_request(partition, batch, plan.acks)?;
+        self.batch = Batch { count, bytes, lateness: shard.now().saturating_since(self.possible) };
+        Ok(request)
+    }
+
+    fn count(&mut self, response: &Response) {
+        let Phase { schedule, stride, tally, .. } = self.phase;
+        let Batch { count, bytes, lateness } = self.batch;
+        let mut tally = tally.borrow_mut();
         tally.records += count;
         tally.bytes += bytes;
-        let cold = self.schedule.warm_up_records().saturating_sub(first).div_ceil(self.stride);
+        let cold = schedule.warm_up_records().saturating_sub(self.next).div_ceil(*stride);
         if cold < count {
             record(&mut tally.lateness, lateness, 1);
         }
         let step = count.div_ceil(SAMPLES_MAX);
         for nth in (cold..count).step_by(step as usize) {
-            let due = self.schedule.due(first + nth * self.stride);
-            record(&mut tally.latency, now.saturating_since(due), step.min(count - nth));
+            let latency =
+                response.received_at.saturating_since(schedule.due(self.next + nth * stride));
+            record(&mut tally.latency, latency, step.min(count - nth));
         }
+        self.next += count * stride;
+    }
+
+    fn next_window(&self, _: usize, _: Duration, _: Duration) -> usize {
+        1
     }
 }
 

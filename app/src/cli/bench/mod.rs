@@ -4,10 +4,11 @@
 //! while the broker is quiet, produce throughput, and consume throughput. Nothing is sent twice, so
 //! every error of a broker ends the run. All connections belong to one shard. The throughput
 //! phases work only on whole batches, so that the client is not the limit. `capacity` has the
-//! longer `bench report`.
+//! longer `bench report`. Both write through `generator`.
 
 mod capacity;
 mod consume;
+mod generator;
 mod lane;
 mod latency;
 mod plan;

@@ -4,20 +4,19 @@
 //! it is sent, and counts when it is acknowledged. The phase waits for every answer.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use rt::{Instant, Shard};
 
+use super::generator::{self, Response, Workload};
 use super::lane::{together, Lane, Values};
 use super::plan::Plan;
 use super::throughput::{take_throttled, Clock, Limit, Throughput};
 use crate::failure::Failure;
 
-/// As for Kafka's producers.
-pub(super) const IN_FLIGHT_MAX: usize = 5;
 /// A lane whose answers take longer has one request in flight. So the phase also ends on time with a
 /// slow network or a quota.
 const SLOW: Duration = Duration::from_secs(1);
@@ -33,18 +32,14 @@ pub(crate) async fn measure(
 ) -> Result<(Throughput, Written), Failure> {
     let batch_records = plan.batch_records();
     let batch = Values::new(plan).batch(batch_records, shard.wall_ms())?;
-    let mut requests = BTreeMap::new();
-    for lane in lanes.iter() {
-        for partition in &lane.partitions {
-            requests
-                .insert(*partition, lane.produce_request(*partition, batch.clone(), plan.acks)?);
-        }
-    }
+    let requests = generator::encode_all(lanes, |lane, partition| {
+        lane.produce_request(partition, batch.clone(), plan.acks)
+    })?;
     let batch_bytes = batch.len() as u64;
     let tally = RefCell::new(Tally { left: left_bytes / batch_bytes, ..Tally::default() });
     let (clock, deadline) = (Clock::start(shard), shard.now() + plan.produce_time());
     let phase = Phase { shard, requests, batch_records, deadline, tally };
-    together(lanes.iter_mut().map(|lane| phase.fill(lane))).await?;
+    together(lanes.iter_mut().map(|lane| generator::run(shard, lane, &phase))).await?;
 
     let ((elapsed, limit), tally) = (clock.stop(), phase.tally.into_inner());
     let throughput = Throughput {
@@ -77,39 +72,36 @@ struct Tally {
     written: Written,
 }
 
-impl Phase<'_> {
-    /// Keeps a lane full until the time or the bytes are used up.
-    async fn fill(&self, lane: &mut Lane) -> Result<(), Failure> {
-        let (mut in_flight, mut window, mut turn) = (VecDeque::new(), 1, 0);
-        loop {
-            while in_flight.len() < window && self.take_batch(turn == 0) {
-                let partition = lane.partitions[turn % lane.partitions.len()];
-                in_flight.push_back((partition, self.shard.now()));
-                lane.send(self.requests[&partition].clone()).await?;
-                turn += 1;
-            }
-            let Some((partition, sent)) = in_flight.pop_front() else { return Ok(()) };
-            let offset = lane.acknowledged(partition).await?;
-            let waited = self.shard.now().saturating_since(sent);
-            window = if waited < SLOW { (window + 1).min(IN_FLIGHT_MAX) } else { 1 };
-            self.count(partition, offset, waited);
-        }
-    }
-
+/// Keeps a lane full until the time or the bytes are used up.
+impl Workload for &Phase<'_> {
     /// The first batch of a lane needs no time, so that a stalled client still measures something.
-    fn take_batch(&self, is_first: bool) -> bool {
+    fn next_due(&mut self, sent: usize) -> Option<Instant> {
+        let now = self.shard.now();
         let mut tally = self.tally.borrow_mut();
-        let is_allowed = tally.left > 0 && (is_first || self.shard.now() < self.deadline);
+        let is_allowed = tally.left > 0 && (sent == 0 || now < self.deadline);
         tally.left -= u64::from(is_allowed);
-        is_allowed
+        is_allowed.then_some(now)
     }
 
-    fn count(&self, partition: i32, offset: i64, waited: Duration) {
+    fn request(&mut self, _: &Lane, partition: i32) -> Result<Bytes, Failure> {
+        Ok(self.requests[&partition].clone())
+    }
+
+    fn count(&mut self, response: &Response) {
         let mut tally = self.tally.borrow_mut();
         tally.acknowledged += 1;
-        tally.waited += waited;
+        tally.waited += response.waited();
+        let offset = response.base_offset;
         let end = offset.saturating_add(self.batch_records as i64);
-        let range = tally.written.entry(partition).or_insert(offset..end);
+        let range = tally.written.entry(response.partition).or_insert(offset..end);
         *range = range.start.min(offset)..range.end.max(end);
+    }
+
+    fn next_window(&self, window: usize, waited: Duration, _: Duration) -> usize {
+        if waited < SLOW {
+            window + 1
+        } else {
+            1
+        }
     }
 }

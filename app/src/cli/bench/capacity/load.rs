@@ -4,7 +4,7 @@
 //! so a stall shows in every batch that it delays. A thread has its own connections and results.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use hdrhistogram::Histogram;
 use rt::{Instant, Shard};
 
 use super::series::Setup;
+use crate::cli::bench::generator::{self, Response, Workload};
 use crate::cli::bench::lane::{self, Lane, Route, Values};
-use crate::cli::bench::produce::IN_FLIGHT_MAX;
 use crate::cli::bench::throughput::take_throttled;
 use crate::cli::client::connect::on_shard;
 use crate::failure::Failure;
@@ -169,17 +169,10 @@ impl Worker {
     ) -> Result<Outcome, Failure> {
         let plan = &self.setup.plan;
         let batch = Values::new(plan).batch(plan.batch_records(), shard.wall_ms())?;
-        let mut requests = BTreeMap::new();
-        for (lane, partition) in lanes
-            .iter()
-            .flat_map(|lane| lane.partitions.iter().map(move |partition| (lane, *partition)))
-        {
-            let request = match self.step.pacing {
-                Pacing::Discarded => lane.padded_request(batch.clone())?,
-                _ => lane.produce_request(partition, batch.clone(), plan.acks)?,
-            };
-            requests.insert(partition, request);
-        }
+        let requests = generator::encode_all(&lanes, |lane, partition| match self.step.pacing {
+            Pacing::Discarded => lane.padded_request(batch.clone()),
+            _ => lane.produce_request(partition, batch.clone(), plan.acks),
+        })?;
         shard.sleep(start.saturating_duration_since(std::time::Instant::now())).await;
         let began = std::time::Instant::now();
         let cpu_before = shard.stats().cpu;
@@ -204,9 +197,10 @@ impl Worker {
                     .unwrap_or_default();
             }
         };
-        let filling = lane::together(
-            lanes.iter_mut().zip(places).map(|(lane, place)| sending.fill(lane, place)),
-        );
+        let filling =
+            lane::together(lanes.iter_mut().zip(places).map(|(lane, place)| {
+                generator::run(shard, lane, Share { sending: &sending, place })
+            }));
         if let rt::Either::Left(Err(failure)) = rt::either(filling, watching).await {
             return Err(failure);
         }
@@ -229,70 +223,52 @@ impl Worker {
     }
 }
 
-impl Sending<'_> {
-    /// When a lane's next batch is due. None at the end of the step.
-    fn due(&self, place: usize, sent: usize) -> Option<Instant> {
-        let Worker { step, lanes_in_all, left_bytes, .. } = self.worker;
-        let now = self.shard.now();
+/// One lane's part of a step.
+struct Share<'a> {
+    sending: &'a Sending<'a>,
+    /// The lane's number among those of all threads.
+    place: usize,
+}
+
+impl Workload for Share<'_> {
+    fn next_due(&mut self, sent: usize) -> Option<Instant> {
+        let &Sending { worker, shard, start, batch_bytes, .. } = self.sending;
+        let Worker { step, lanes_in_all, left_bytes, .. } = worker;
+        let now = shard.now();
         let due = match step.pacing {
             Pacing::BatchesPerSecond(rate) => {
-                self.start + Duration::from_secs_f64((place + sent * lanes_in_all) as f64 / rate)
+                start + Duration::from_secs_f64((self.place + sent * lanes_in_all) as f64 / rate)
             }
             // Even a client that stalls measures something.
-            _ if sent == 0 => self.start,
+            _ if sent == 0 => start,
             _ => now,
         };
-        let is_open =
-            due < self.start + step.time && (sent == 0 || now < self.start + step.time * 5 / 4);
-        let bytes = self.batch_bytes as i64;
+        let is_open = due < start + step.time && (sent == 0 || now < start + step.time * 5 / 4);
+        let bytes = batch_bytes as i64;
         (is_open && left_bytes.fetch_sub(bytes, Ordering::Relaxed) >= bytes).then_some(due)
     }
 
-    async fn fill(&self, lane: &mut Lane, place: usize) -> Result<(), Failure> {
-        let pacing = self.worker.step.pacing;
-        let mut in_flight = VecDeque::new();
-        let mut window = 1;
-        let mut sent = 0;
-        let mut next = self.due(place, sent);
-        loop {
-            let now = self.shard.now();
-            let sends_at = next.filter(|_| in_flight.len() < window);
-            if let Some(due) = sends_at.filter(|due| *due <= now) {
-                let partition = lane.partitions[sent % lane.partitions.len()];
-                in_flight.push_back((
-                    partition,
-                    if pacing == Pacing::Peak { now } else { due },
-                    now,
-                ));
-                lane.send(self.requests[&partition].clone()).await?;
-                sent += 1;
-                next = self.due(place, sent);
-                continue;
-            }
-            let Some(&(partition, due, sent_at)) = in_flight.front() else {
-                let Some(due) = next else { return Ok(()) };
-                self.shard.sleep_until(due).await;
-                continue;
-            };
-            let receiving = async {
-                match pacing {
-                    Pacing::Discarded => lane.skip_response().await,
-                    _ => lane.acknowledged(partition).await.map(drop),
-                }
-            };
-            let Ok(received) =
-                self.shard.timeout_at(sends_at.unwrap_or(Instant::FAR), receiving).await
-            else {
-                continue;
-            };
-            received?;
-            in_flight.pop_front();
-            let now = self.shard.now();
-            let is_slow = now.saturating_since(sent_at) > SLOW + 2 * lane.round_trip;
-            window = (if is_slow { window - 1 } else { window + 1 }).clamp(1, IN_FLIGHT_MAX);
-            let (bytes, latency_us) = &mut *self.acknowledged.borrow_mut();
-            *bytes.entry(partition).or_default() += self.batch_bytes;
-            *latency_us += now.saturating_since(due).as_micros() as u64;
+    fn request(&mut self, _: &Lane, partition: i32) -> Result<Bytes, Failure> {
+        Ok(self.sending.requests[&partition].clone())
+    }
+
+    fn count(&mut self, response: &Response) {
+        let is_peak = self.sending.worker.step.pacing == Pacing::Peak;
+        let since = if is_peak { response.sent_at } else { response.due };
+        let (bytes, latency_us) = &mut *self.sending.acknowledged.borrow_mut();
+        *bytes.entry(response.partition).or_default() += self.sending.batch_bytes;
+        *latency_us += response.received_at.saturating_since(since).as_micros() as u64;
+    }
+
+    fn next_window(&self, window: usize, waited: Duration, round_trip: Duration) -> usize {
+        if waited > SLOW + 2 * round_trip {
+            window - 1
+        } else {
+            window + 1
         }
+    }
+
+    fn is_discarded(&self) -> bool {
+        self.sending.worker.step.pacing == Pacing::Discarded
     }
 }
