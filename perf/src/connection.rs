@@ -1,12 +1,11 @@
 //! A blocking connection to a broker: one request and its answer at a time.
 //!
-//! For what surrounds a measurement (topics, offsets) and for fetching. The producers of the load
-//! generator write frames of their own and share only the encoding of the header.
+//! For what surrounds a measurement, such as topics and offsets. The load itself goes through
+//! `load::driver`.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::Write;
 use std::net::{TcpStream, ToSocketAddrs};
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ResponseHeader;
@@ -17,45 +16,23 @@ use crate::error::PerfError;
 use crate::frames::Frames;
 
 const CLIENT_ID: StrBytes = StrBytes::from_static_str("loadgen");
-/// How long a watched call waits before it first asks whether to go on, and between later questions.
-const PATIENCE: Duration = Duration::from_millis(250);
-const ASK_AGAIN: Duration = Duration::from_millis(10);
-
-/// Says whether an answer that is late is still wanted.
-/// The mutex is never locked: it only keeps a connection `Sync`.
-type Watch = Mutex<Box<dyn FnMut() -> bool + Send>>;
 
 pub(crate) struct Connection {
-    stream: TcpStream,
     frames: Frames,
     correlation_id: i32,
-    /// With the longest wait for an answer.
-    watch: Option<(Watch, Duration)>,
 }
 
 impl Connection {
     pub(crate) fn open(broker: &str) -> Result<Connection, PerfError> {
-        let stream = connect(broker)?;
-        let reading = stream.try_clone().map_err(PerfError::io(broker))?;
-        Ok(Connection { stream, frames: Frames::new(reading), correlation_id: 0, watch: None })
+        Ok(Connection { frames: Frames::new(connect(broker)?), correlation_id: 0 })
     }
 
     /// The same, to a broker that may stop answering: a call that waits longer fails, and with it
     /// the connection.
     pub(crate) fn open_for(broker: &str, limit: Duration) -> Result<Connection, PerfError> {
         let connection = Connection::open(broker)?;
-        connection.stream.set_read_timeout(Some(limit)).map_err(PerfError::io(broker))?;
+        connection.frames.stream().set_read_timeout(Some(limit)).map_err(PerfError::io(broker))?;
         Ok(connection)
-    }
-
-    /// The same, but a call also fails as soon as its answer is late and no longer wanted.
-    pub(crate) fn open_watched(
-        broker: &str,
-        limit: Duration,
-        is_wanted: impl FnMut() -> bool + Send + 'static,
-    ) -> Result<Connection, PerfError> {
-        let connection = Connection::open(broker)?;
-        Ok(Connection { watch: Some((Mutex::new(Box::new(is_wanted)), limit)), ..connection })
     }
 
     /// Sends a request and waits for its answer.
@@ -64,45 +41,34 @@ impl Connection {
         request: &R,
         version: i16,
     ) -> Result<R::Response, PerfError> {
-        let mut frame = Bytes::copy_from_slice(self.exchange(request, version)?);
-        let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
-        header.map_err(|error| PerfError::Codec(error.to_string()))?;
-        R::Response::decode(&mut frame, version).map_err(|e| PerfError::Codec(e.to_string()))
-    }
-
-    /// Sends a request and waits for the frame that answers it, header included.
-    pub(crate) fn exchange<R: Request>(
-        &mut self,
-        request: &R,
-        version: i16,
-    ) -> Result<&[u8], PerfError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        let frame = encode_frame(&CLIENT_ID, self.correlation_id, request, version)
-            .map_err(|error| PerfError::Codec(error.to_string()))?;
-        self.stream.write_all(&frame).map_err(PerfError::io("sending a request"))?;
-        self.wait_while_wanted().map_err(PerfError::io("waiting for an answer"))?;
-        let answer = self.frames.read().map_err(PerfError::io("reading an answer"))?;
-        let answer = answer.ok_or(PerfError::Closed)?;
-        match answer.first_chunk().map(|id| i32::from_be_bytes(*id)) {
-            Some(id) if id == self.correlation_id => Ok(answer),
-            _ => Err(PerfError::Malformed("a request: another one's answer")),
-        }
+        let request = frame(self.correlation_id, request, version)?;
+        self.frames.stream().write_all(&request).map_err(PerfError::io("sending a request"))?;
+        let response = self.frames.read().map_err(PerfError::io("reading an answer"))?;
+        let response = response.ok_or(PerfError::Closed)?;
+        check_correlation(response, self.correlation_id)?;
+        let mut response = Bytes::copy_from_slice(response);
+        ResponseHeader::decode(&mut response, R::Response::header_version(version))
+            .and_then(|_| R::Response::decode(&mut response, version))
+            .map_err(|error| PerfError::Codec(error.to_string()))
     }
+}
 
-    /// Waits for the first byte of an answer, if the connection is watched.
-    fn wait_while_wanted(&mut self) -> io::Result<()> {
-        let Some((is_wanted, limit)) = &mut self.watch else { return Ok(()) };
-        let is_wanted = is_wanted.get_mut().expect("the mutex is never locked");
-        let begin = Instant::now();
-        self.stream.set_read_timeout(Some(PATIENCE))?;
-        while let Err(error) = self.stream.peek(&mut [0]) {
-            let is_late = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted);
-            if !is_late || begin.elapsed() > *limit || !is_wanted() {
-                return Err(error);
-            }
-            self.stream.set_read_timeout(Some(ASK_AGAIN))?;
-        }
-        self.stream.set_read_timeout(Some(*limit))
+/// Encodes a request with its length and header.
+pub(crate) fn frame(
+    correlation_id: i32,
+    request: &impl Request,
+    version: i16,
+) -> Result<Bytes, PerfError> {
+    encode_frame(&CLIENT_ID, correlation_id, request, version)
+        .map_err(|error| PerfError::Codec(error.to_string()))
+}
+
+/// Fails unless the response begins with this correlation id.
+pub(crate) fn check_correlation(response: &[u8], correlation_id: i32) -> Result<(), PerfError> {
+    match response.starts_with(&correlation_id.to_be_bytes()) {
+        true => Ok(()),
+        false => Err(PerfError::Malformed("a request: another one's answer")),
     }
 }
 

@@ -21,56 +21,67 @@ pub(crate) struct Frames {
 
 impl Frames {
     pub(crate) fn new(stream: TcpStream) -> Frames {
-        Frames { stream, buffer: vec![0; START_BYTES], start: 0, end: 0 }
+        Frames::with_capacity(stream, START_BYTES)
     }
 
-    /// The next frame; nothing when the client has closed between frames. On a non-blocking
-    /// socket, the call can be repeated after `WouldBlock`.
+    pub(crate) fn with_capacity(stream: TcpStream, bytes: usize) -> Frames {
+        Frames { stream, buffer: vec![0; bytes], start: 0, end: 0 }
+    }
+
+    pub(crate) fn stream(&self) -> &TcpStream {
+        &self.stream
+    }
+
+    /// Waits for the next frame; nothing when the peer has closed between frames.
     pub(crate) fn read(&mut self) -> io::Result<Option<&[u8]>> {
-        if !self.fill(4)? {
-            return Ok(None);
+        while !self.has_another() {
+            match self.read_once()? {
+                0 if self.start == self.end => return Ok(None),
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                _ => {}
+            }
         }
-        let length = self.buffer[self.start..self.start + 4].try_into().expect("four bytes");
-        let length = u32::from_be_bytes(length);
-        if length > FRAME_MAX_BYTES {
+        Ok(self.take())
+    }
+
+    /// Makes room for the next frame, which must be incomplete, and reads from the socket once.
+    /// Returns the number of bytes, which is 0 at the end of the stream.
+    pub(crate) fn read_once(&mut self) -> io::Result<usize> {
+        let length = self.length().unwrap_or_default();
+        if length > FRAME_MAX_BYTES as usize {
             let message = format!("a frame of {length} bytes");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
-        if !self.fill(4 + length as usize)? {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+        if self.start == self.end || self.buffer.len() - self.start < 4 + length {
+            self.buffer.copy_within(self.start..self.end, 0);
+            self.end -= std::mem::take(&mut self.start);
+            self.buffer.resize(self.buffer.len().max(4 + length), 0);
         }
-        self.start += 4;
-        let frame = &self.buffer[self.start..self.start + length as usize];
-        self.start += length as usize;
-        Ok(Some(frame))
+        let read = self.stream.read(&mut self.buffer[self.end..])?;
+        self.end += read;
+        Ok(read)
+    }
+
+    /// The next frame, if all of it has been read.
+    pub(crate) fn take(&mut self) -> Option<&[u8]> {
+        let length = self.length().filter(|_| self.has_another())?;
+        self.start += 4 + length;
+        Some(&self.buffer[self.start - length..self.start])
     }
 
     /// Whether the next frame has been read already, all of it.
     pub(crate) fn has_another(&self) -> bool {
-        let unread = &self.buffer[self.start..self.end];
-        let length = unread.first_chunk().map(|length| u32::from_be_bytes(*length));
-        length.is_some_and(|length| unread.len() - 4 >= length as usize)
+        self.length().is_some_and(|length| self.end - self.start - 4 >= length)
     }
 
-    /// Reads until so many bytes are there; false when the stream ends before any of them.
-    fn fill(&mut self, bytes: usize) -> io::Result<bool> {
-        if self.start == self.end {
-            (self.start, self.end) = (0, 0);
-        }
-        while self.end - self.start < bytes {
-            if self.buffer.len() - self.start < bytes {
-                self.buffer.copy_within(self.start..self.end, 0);
-                (self.start, self.end) = (0, self.end - self.start);
-                if self.buffer.len() < bytes {
-                    self.buffer.resize(bytes, 0);
-                }
-            }
-            match self.stream.read(&mut self.buffer[self.end..])? {
-                0 if self.start == self.end => return Ok(false),
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                read => self.end += read,
-            }
-        }
-        Ok(true)
+    /// Whether the last read has filled the buffer, so that the socket may hold more.
+    pub(crate) fn is_full(&self) -> bool {
+        self.end == self.buffer.len()
+    }
+
+    /// The length field of the next frame, if that has been read.
+    fn length(&self) -> Option<usize> {
+        let field = self.buffer[self.start..self.end].first_chunk()?;
+        Some(u32::from_be_bytes(*field) as usize)
     }
 }

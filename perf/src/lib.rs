@@ -2,14 +2,12 @@
 //!
 //! Owns the null broker, the load generator, and the runs behind the tables of
 //! `docs/performance.md`. It shares the codecs of `net` with the broker and nothing else: plain
-//! threads, blocking sockets, no knowledge of what happens behind the port. Not part of the product.
+//! threads and sockets, no knowledge of what happens behind the port. Not part of the product.
 
 pub mod connection;
 pub mod error;
-pub mod failover;
 pub mod figures;
 pub mod frames;
-mod light;
 pub mod load;
 pub mod null;
 pub mod process;

@@ -3,13 +3,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use net::builder::BatchBuilder;
-use net::ErrorCode;
 
 use crate::connection::Connection;
-use crate::error::PerfError;
-use crate::load::topics::code_of;
+use crate::error::{accepted, PerfError};
 
 const PRODUCE_VERSION: i16 = 9;
 
@@ -17,23 +14,10 @@ const PRODUCE_VERSION: i16 = 9;
 pub(crate) fn produce(connection: &mut Connection, topic: &str) -> Result<(), PerfError> {
     let batch = BatchBuilder::new().record(now_ms(), None, Some(b"a record")).build();
     let batch = batch.map_err(|error| PerfError::Codec(error.to_string()))?.bytes;
-    match send(connection, topic, 0, batch)? {
-        ErrorCode::None => Ok(()),
-        code => Err(PerfError::Refused { what: format!("a record for {topic}"), code }),
-    }
-}
-
-/// Sends a batch with acks=all, and returns what the broker answers.
-pub(crate) fn send(
-    connection: &mut Connection,
-    topic: &str,
-    partition: i32,
-    batch: Bytes,
-) -> Result<ErrorCode, PerfError> {
-    let request = requests::produce(topic, partition, batch, 10_000);
-    let answer = connection.call(&request, PRODUCE_VERSION)?;
-    let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-    Ok(code_of(partition.ok_or(PerfError::Malformed("Produce"))?.error_code))
+    let response = connection.call(&requests::produce(topic, 0, batch, 10_000), PRODUCE_VERSION)?;
+    let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
+    let code = partition.ok_or(PerfError::Malformed("Produce"))?.error_code;
+    accepted(format_args!("a record for {topic}"), code)
 }
 
 /// The time as records carry it.

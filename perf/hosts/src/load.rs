@@ -1,4 +1,7 @@
-//! The producers. The same code drives a simulated node and a real one.
+//! The workload of a simulated node and of a real one.
+//!
+//! The producers are the load generator's [`Replay`]. The simulator has no epoll, so they run on
+//! the sockets of `rt` here.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -6,12 +9,12 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
-use kafka_protocol::protocol::Decodable;
+use bytes::Bytes;
+use kafka_protocol::messages::ProduceRequest;
 use net::builder::BatchBuilder;
 use net::client::Client;
-use rt::Shard;
+use perf::load::{check_produced, Client as _, Next, Period, Replay, Schedule};
+use rt::{Instant, Shard};
 
 const TOPIC: &str = "load";
 const VERSION: i16 = 9;
@@ -59,20 +62,31 @@ impl Load {
         let encode =
             |_| client.encode(&self.request(&shard, &batch), VERSION).expect("it is valid");
         let requests = Vec::from_iter((0..REQUESTS).map(encode));
-        let interval = (Duration::from_secs(1) * self.producers)
-            .checked_div(self.requests_per_second)
-            .unwrap_or_default();
-        let (mut due, mut in_flight) = (shard.now() + interval * number / self.producers, 0);
-        for request in requests.iter().cycle() {
-            while in_flight == IN_FLIGHT || (in_flight > 0 && shard.now() < due) {
-                let response = client.receive_frame().await.expect("the node responds");
-                check(response);
-                count.update(|count| count + u64::from(self.batches));
-                in_flight -= 1;
+        let now_ns = || shard.now().as_nanos();
+        let rate = self.requests_per_second.into();
+        let schedule =
+            Schedule::share(now_ns(), rate, None, number as usize, self.producers as usize);
+        let mut producer = Replay::new(requests, IN_FLIGHT, schedule, check_produced);
+        let mut period = Period::default();
+        loop {
+            match producer.poll(now_ns()).expect("a replay encodes nothing") {
+                Next::Send { copies } => {
+                    for _ in 0..copies {
+                        client
+                            .send_bytes(producer.frame().clone())
+                            .await
+                            .expect("the node is there");
+                    }
+                }
+                Next::WaitUntil(due_ns) if producer.in_flight() == 0 => {
+                    shard.sleep_until(Instant::from_nanos(due_ns)).await;
+                }
+                _ => {
+                    let response = client.receive_frame().await.expect("the node responds");
+                    producer.receive(&response, now_ns(), &mut period).expect("no batch fails");
+                    count.update(|count| count + u64::from(self.batches));
+                }
             }
-            shard.sleep_until(due).await;
-            client.send_bytes(request.clone()).await.expect("the node is there");
-            (due, in_flight) = (due + interval, in_flight + 1);
         }
     }
 
@@ -83,14 +97,6 @@ impl Load {
         }
         requests::produce_each(TOPIC, partitions.iter().map(|it| (*it, batch.clone())), TIMEOUT_MS)
     }
-}
-
-fn check(mut response: Bytes) {
-    // The correlation id, and no tagged fields.
-    response.advance(5);
-    let response = ProduceResponse::decode(&mut response, VERSION).expect("it is a response");
-    let partitions = &response.responses[0].partition_responses;
-    assert!(partitions.iter().all(|it| it.error_code == 0), "a batch has failed: {partitions:?}");
 }
 
 async fn connect(shard: &Shard, address: SocketAddr) -> Client {

@@ -3,7 +3,6 @@
 //! Times are nanoseconds since the load's clock was made, so that a record can carry the time it
 //! was due to a consumer in the same process.
 
-use std::num::NonZeroU64;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -21,21 +20,15 @@ impl Clock {
         self.zero.elapsed().as_nanos() as u64
     }
 
-    /// Sleeps until then, as exactly as the kernel can.
+    /// Sleeps until then.
     pub(crate) fn sleep_until(&self, time_ns: u64) {
         thread::sleep(Duration::from_nanos(time_ns.saturating_sub(self.now_ns())));
     }
 }
 
-/// Asks the kernel to wake this thread's sleeps on time, and not within the usual 50 us.
-pub(crate) fn wake_on_time() {
-    // Where it is refused the sleeps are late by some microseconds, and the histogram shows it.
-    let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
-}
-
 /// When the records of one producer are due: at even distances, or at once.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Schedule {
+pub struct Schedule {
     start_ns: u64,
     /// Between two records; 0: as fast as they go.
     interval_ns: f64,
@@ -44,8 +37,12 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
+    /// As fast as they go, without an end.
+    pub(crate) const UNPACED: Schedule =
+        Schedule { start_ns: 0, interval_ns: 0.0, records: u64::MAX };
+
     /// The part of producer `nth` of `producers` in a total rate, offset so that theirs interleave.
-    pub(crate) fn share(
+    pub fn share(
         start_ns: u64,
         rate: f64,
         records: Option<u64>,

@@ -1,20 +1,22 @@
-//! One fetching connection: reads its partitions from where it was told to, without a group.
+//! One fetching connection of `loadgen`: reads its partitions from where it was told to, without a group.
 //!
 //! Answers are read where they lie in the buffer. Where the producers of the same load wrote the
 //! records, each tells when it was due, and the time until here is the end-to-end latency.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use hdrhistogram::Histogram;
 use kafka_protocol::messages::FetchRequest;
 use net::batch::{BatchHeader, HEADER_BYTES};
 use net::reader::{LengthWidth, Malformed, Reader};
 
 use super::clock::Clock;
+use super::driver::{self, Client, Next};
 use super::histogram;
 use super::options::Options;
 use super::topics::{self, End};
-use crate::connection::Connection;
+use crate::connection::{check_correlation, frame, Connection};
 use crate::error::{accepted, PerfError};
 
 /// The newest version that names topics.
@@ -27,6 +29,8 @@ pub(crate) struct Plan<'a> {
     pub options: &'a Options,
     pub topics: &'a [String],
     pub clock: Clock,
+    /// Of the first request.
+    pub start_ns: u64,
     /// What arrives from here on is counted.
     pub measure_from_ns: u64,
     /// And until here.
@@ -94,9 +98,13 @@ struct Position {
 /// A consumer with its positions, ready to run.
 pub(crate) struct Consumer<'a> {
     plan: &'a Plan<'a>,
-    connection: Connection,
     positions: Vec<Position>,
     consumed: Consumed,
+    correlation_id: i32,
+    in_flight: Option<Bytes>,
+    /// The producers were done before the latest request.
+    is_stopping: bool,
+    is_done: bool,
 }
 
 impl<'a> Consumer<'a> {
@@ -118,30 +126,27 @@ impl<'a> Consumer<'a> {
                 }
             }
         }
-        Ok(Consumer { plan, connection, positions, consumed: Consumed::nothing() })
+        Ok(Consumer {
+            plan,
+            positions,
+            consumed: Consumed::nothing(),
+            correlation_id: 0,
+            in_flight: None,
+            is_stopping: false,
+            is_done: false,
+        })
     }
 
     /// Reads until the load is over, or, without producers, until the end is reached.
     pub(crate) fn run(mut self) -> Result<Consumed, PerfError> {
-        // A stopped load may still have records on their way: one empty fetch ends it.
-        loop {
-            let stopping = self.plan.stop.load(Ordering::Acquire);
-            let records = self.fetch()?;
-            let caught_up = self.positions.iter().all(|p| p.offset >= p.end);
-            let alone = self.plan.options.producers == 0;
-            let over = alone && self.plan.clock.now_ns() >= self.plan.end_ns;
-            if over || (alone && caught_up) || (stopping && records == 0) {
-                return Ok(self.consumed);
-            }
-        }
+        let plan = self.plan;
+        driver::run(&plan.options.broker, plan.clock, &mut self, &mut ())?;
+        Ok(self.consumed)
     }
 
-    /// One fetch; how many new records it brought.
-    fn fetch(&mut self) -> Result<u64, PerfError> {
-        let request = self.request();
+    /// Counts one response, and returns how many new records it brought.
+    fn count(&mut self, response: &[u8], now_ns: u64) -> Result<u64, PerfError> {
         let producers = self.plan.options.producers;
-        let frame = self.connection.exchange(&request, FETCH_VERSION)?;
-        let now_ns = self.plan.clock.now_ns();
         let counted = (self.plan.measure_from_ns..self.plan.end_ns).contains(&now_ns);
         let mut arrival = Arrival {
             now_ns,
@@ -150,7 +155,7 @@ impl<'a> Consumer<'a> {
             records: 0,
             bytes: 0,
         };
-        arrival.answer(frame, &mut self.positions)?;
+        arrival.answer(response, &mut self.positions)?;
         let (records, bytes) = (arrival.records, arrival.bytes);
         self.consumed.fetches += 1;
         self.consumed.records_total += records;
@@ -166,7 +171,7 @@ impl<'a> Consumer<'a> {
         Ok(records)
     }
 
-    fn request(&self) -> FetchRequest {
+    fn next_fetch(&self) -> FetchRequest {
         let options = self.plan.options;
         let topics = self.positions.chunk_by(|a, b| a.topic == b.topic).map(|positions| {
             let topic = &self.plan.topics[positions[0].topic];
@@ -178,6 +183,42 @@ impl<'a> Consumer<'a> {
             .with_min_bytes(1)
             .with_max_bytes(options.fetch_max_bytes)
             .with_topics(topics.collect())
+    }
+}
+
+impl Client for Consumer<'_> {
+    type Results = ();
+
+    fn poll(&mut self, now_ns: u64) -> Result<Next, PerfError> {
+        if self.is_done {
+            return Ok(Next::Done);
+        }
+        if self.in_flight.is_some() {
+            return Ok(Next::WaitForResponse);
+        }
+        if now_ns < self.plan.start_ns {
+            return Ok(Next::WaitUntil(self.plan.start_ns));
+        }
+        self.is_stopping = self.plan.stop.load(Ordering::Acquire);
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        self.in_flight = Some(frame(self.correlation_id, &self.next_fetch(), FETCH_VERSION)?);
+        Ok(Next::Send { copies: 1 })
+    }
+
+    fn request(&self) -> &[u8] {
+        self.in_flight.as_deref().unwrap_or_default()
+    }
+
+    fn receive(&mut self, response: &[u8], now_ns: u64, (): &mut ()) -> Result<(), PerfError> {
+        self.in_flight.take().ok_or(MALFORMED)?;
+        check_correlation(response, self.correlation_id)?;
+        let records = self.count(response, now_ns)?;
+        let caught_up = self.positions.iter().all(|p| p.offset >= p.end);
+        let alone = self.plan.options.producers == 0;
+        let over = alone && (caught_up || now_ns >= self.plan.end_ns);
+        // A stopped load may still have records on their way: one empty fetch ends it.
+        self.is_done = over || (self.is_stopping && records == 0);
+        Ok(())
     }
 }
 

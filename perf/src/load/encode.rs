@@ -1,17 +1,20 @@
-//! Produce requests, written straight into the buffer that is sent.
+//! Produce requests, written straight into the buffer that is sent, and their responses.
 //!
 //! Sizes are computed first, so every byte of a record is copied once, and the checksum runs over
 //! it while it is warm. Records hold the time they were due, an optional key, and filler.
 
 use std::ops::Range;
 
-use bytes::BufMut;
+use bytes::{BufMut, Bytes};
+use kafka_protocol::messages::ProduceResponse;
+use kafka_protocol::protocol::Decodable;
 use net::batch::{checksum, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 
 use super::options::RECORD_BYTES_MIN;
+use crate::error::{accepted, PerfError};
 
 /// The newest version that names topics.
-pub(crate) const PRODUCE_VERSION: i16 = 12;
+const PRODUCE_VERSION: i16 = 12;
 const PRODUCE_KEY: i16 = 0;
 const CLIENT_ID: &[u8] = b"loadgen";
 pub(crate) const KEY_BYTES: usize = 8;
@@ -174,6 +177,21 @@ impl Encoder {
     }
 }
 
+/// Fails if a Produce response of version 9 to 12 has an error code.
+pub fn check_produced(response: &[u8]) -> Result<(), PerfError> {
+    accepted("Produce", first_error(response)?)
+}
+
+/// The first error code in such a response, or 0. These versions differ only in tagged fields.
+pub(crate) fn first_error(response: &[u8]) -> Result<i16, PerfError> {
+    // The header has the correlation id, and no tagged fields.
+    let body = response.get(5..).ok_or(PerfError::Malformed("Produce"))?;
+    let response = ProduceResponse::decode(&mut Bytes::copy_from_slice(body), PRODUCE_VERSION)
+        .map_err(|error| PerfError::Codec(error.to_string()))?;
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    Ok(partitions.map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0))
+}
+
 /// A step of splitmix64: well spread numbers from a counter.
 pub(crate) fn mixed(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -207,9 +225,7 @@ fn put_count(out: &mut Vec<u8>, count: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
     use kafka_protocol::messages::{ProduceRequest, RequestHeader};
-    use kafka_protocol::protocol::Decodable;
     use net::batch::Batch as Checked;
     use net::records::DecompressedRecords;
 

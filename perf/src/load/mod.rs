@@ -1,17 +1,24 @@
-//! The open-loop load generator: producers and consumers against a running broker.
+//! The load generator: `driver` does the I/O for the clients of all workloads.
 //!
-//! Every record has a time at which it is due, whatever the broker does, and its latency counts
-//! from there ("coordinated omission" is what happens otherwise). One thread sends and one receives
-//! per producing connection, of which a producer has one to each leader; one thread per fetching one. All threads share one clock; what comes
-//! before the warm-up is over is sent and not counted.
+//! The workloads are `light`, `keyed`, `failover`, and that of `loadgen`, which [`run`] starts with
+//! a thread for each `producer` and `consumer`. In a paced load, every record has a time at which
+//! it is due, whatever the broker does, and its latency counts from there ("coordinated omission"
+//! is what happens otherwise). All threads share one clock; what comes before the warm-up is over
+//! is sent and not counted.
 
-pub mod clock;
+mod clock;
 mod consumer;
+mod driver;
 mod encode;
+pub(crate) mod failover;
 pub(crate) mod keyed;
 pub mod leaders;
+pub(crate) mod light;
+mod link;
 mod options;
+mod period;
 mod producer;
+mod replay;
 mod report;
 pub mod topics;
 mod window;
@@ -24,11 +31,16 @@ use hdrhistogram::Histogram;
 
 use crate::error::PerfError;
 use crate::process::{self, Usage};
-use clock::{Clock, Schedule};
+use clock::Clock;
 use consumer::{Consumed, Consumer};
 use producer::Produced;
 
+pub use clock::Schedule;
+pub use driver::{Client, Next};
+pub use encode::check_produced;
 pub use options::{command, Options};
+pub use period::Period;
+pub use replay::{Check, Replay};
 pub use report::{Latency, Report};
 
 /// Time for all threads to be ready before the first record is due.
@@ -61,22 +73,16 @@ pub fn run(options: &Options) -> Result<Report, PerfError> {
     let measure_from_ns = start_ns + options.warm_up.as_nanos() as u64;
     let end_ns = measure_from_ns + options.duration.as_nanos() as u64;
     let (topics, stop) = (&topics[..], &stop);
-    let consuming = consumer::Plan { options, topics, clock, measure_from_ns, end_ns, stop };
+    let consuming =
+        consumer::Plan { options, topics, clock, start_ns, measure_from_ns, end_ns, stop };
     let producing = producer::Plan { options, topics, clock, measure_from_ns, end_ns };
     let mut consumers = Vec::new();
     for nth in 0..reading {
         consumers.push(Consumer::open(&consuming, nth % options.consumers)?);
     }
     thread::scope(|scope| {
-        let consumers: Vec<_> = consumers
-            .into_iter()
-            .map(|consumer| {
-                scope.spawn(move || {
-                    clock.sleep_until(start_ns);
-                    consumer.run()
-                })
-            })
-            .collect();
+        let consumers: Vec<_> =
+            consumers.into_iter().map(|consumer| scope.spawn(move || consumer.run())).collect();
         let count = options.producers * led.len();
         let producers: Vec<_> = (0..options.producers)
             .flat_map(|nth| led.iter().map(move |led| (nth, led)))

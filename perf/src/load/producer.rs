@@ -1,29 +1,24 @@
-//! One producing connection: a thread that sends what is due, a thread that takes the answers.
+//! One producing connection of `loadgen`, which puts the records that are due into batches.
 //!
-//! The sender never waits for an answer unless the window is full; records that come due meanwhile
-//! are sent late, and their latency says so.
+//! It never waits for a response unless the window is full; records that come due meanwhile are
+//! sent late, and their latency says so.
 
-use std::collections::BTreeMap;
-use std::io::Write;
-use std::net::{Shutdown, TcpStream};
-use std::thread;
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::take;
 use std::time::Duration;
 
-use bytes::Bytes;
 use hdrhistogram::Histogram;
-use kafka_protocol::messages::ProduceResponse;
-use kafka_protocol::protocol::Decodable;
 use net::ErrorCode;
 
-use super::clock::{wake_on_time, Clock, Schedule};
-use super::encode::{Batch, Encoder, PRODUCE_VERSION};
+use super::clock::{Clock, Schedule};
+use super::driver::{self, Client, Next};
+use super::encode::{first_error, Batch, Encoder};
 use super::histogram;
 use super::options::Options;
 use super::topics::{self, code_of};
-use super::window::{Sent, Window};
-use crate::connection::{connect, Connection};
+use crate::connection::{check_correlation, Connection};
 use crate::error::PerfError;
-use crate::frames::Frames;
+use crate::single::now_ms;
 
 /// Kafka's `max.request.size`.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
@@ -86,8 +81,14 @@ impl Produced {
     }
 
     /// Counts an answer to a request.
-    fn count(&mut self, sent: Sent, plan: &Plan<'_>, schedule: &Schedule, code: ErrorCode) {
-        let now_ns = plan.clock.now_ns();
+    fn count(
+        &mut self,
+        sent: Sent,
+        plan: &Plan<'_>,
+        schedule: &Schedule,
+        code: ErrorCode,
+        now_ns: u64,
+    ) {
         self.requests += 1;
         self.last_answer_ns = now_ns;
         if code != ErrorCode::None {
@@ -122,70 +123,39 @@ pub(crate) fn run(
     nth: usize,
     (leader, places): &(&str, Vec<usize>),
 ) -> Result<Produced, PerfError> {
-    let stream = connect(leader)?;
-    let reading = stream.try_clone().map_err(PerfError::io(*leader))?;
-    let window = Window::new(plan.options.in_flight);
-    let sender = Sender::new(plan, schedule, nth, places, stream, &window)?;
-    thread::scope(|scope| {
-        let receiver = (plan.options.acks != 0).then(|| {
-            let window = &window;
-            scope.spawn(move || {
-                let received = receive(plan, &schedule, reading, window);
-                window.break_off();
-                received
-            })
-        });
-        let sent = sender.run();
-        let received = receiver.map(|receiver| receiver.join().expect("it does not panic"));
-        match (sent, received) {
-            (Ok(sent), None) => Ok(sent),
-            (Ok(sent), Some(received)) => {
-                let mut produced = received?;
-                produced.unsent = sent.unsent;
-                Ok(produced)
-            }
-            // Why the receiver stopped says more than that the sender could not go on.
-            (Err(_), Some(Err(error))) | (Err(error), _) => Err(error),
-        }
-    })
+    let mut sender = Sender::new(plan, schedule, nth, places)?;
+    driver::run(leader, plan.clock, &mut sender, &mut ())?;
+    Ok(sender.produced)
 }
 
-/// Takes answers until the connection is shut down.
-fn receive(
-    plan: &Plan<'_>,
-    schedule: &Schedule,
-    stream: TcpStream,
-    window: &Window,
-) -> Result<Produced, PerfError> {
-    let mut produced = Produced::nothing();
-    let mut frames = Frames::new(stream);
-    while let Some(frame) = frames.read().map_err(PerfError::io("reading an answer"))? {
-        let malformed = || PerfError::Malformed("Produce");
-        let sent = window.pop().ok_or_else(malformed)?;
-        let (id, body) = frame.split_first_chunk().ok_or_else(malformed)?;
-        if i32::from_be_bytes(*id) != sent.correlation_id {
-            return Err(malformed());
-        }
-        produced.count(sent, plan, schedule, code_of(first_error(body)?));
-    }
-    Ok(produced)
+/// A request on its way: a run of the producer's records.
+struct Sent {
+    correlation_id: i32,
+    first: u64,
+    count: u64,
+    sent_ns: u64,
 }
 
-/// The first error code in a Produce response without its correlation id, or 0.
-pub(crate) fn first_error(body: &[u8]) -> Result<i16, PerfError> {
-    // The header of a flexible answer ends with tagged fields, of which there are none.
-    let mut body = Bytes::copy_from_slice(body.get(1..).ok_or(PerfError::Malformed("Produce"))?);
-    let answer = ProduceResponse::decode(&mut body, PRODUCE_VERSION)
-        .map_err(|error| PerfError::Codec(error.to_string()))?;
-    let partitions = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-    Ok(partitions.map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0))
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Collecting,
+    /// A request is ready. It is sent once the window has room, even after the end of the load.
+    Blocked,
+    /// Nothing more is sent, and the last responses must arrive by this time.
+    Draining {
+        deadline_ns: u64,
+    },
 }
 
 struct Sender<'a> {
     plan: &'a Plan<'a>,
     schedule: Schedule,
-    stream: TcpStream,
-    window: &'a Window,
+    /// Records that are due before the end.
+    wanted: u64,
+    state: State,
+    has_just_sent: bool,
+    in_flight: VecDeque<Sent>,
+    produced: Produced,
     encoder: Encoder,
     /// Records that fill a batch, and the most in one request.
     batch_records: usize,
@@ -210,8 +180,6 @@ impl<'a> Sender<'a> {
         schedule: Schedule,
         nth: usize,
         places: &'a [usize],
-        stream: TcpStream,
-        window: &'a Window,
     ) -> Result<Sender<'a>, PerfError> {
         let options = plan.options;
         let mut encoder = Encoder::new(options.acks, options.record_bytes, options.keys);
@@ -222,11 +190,18 @@ impl<'a> Sender<'a> {
         let partitions = places.len();
         let batch_records = encoder.records_in(options.batch_bytes);
         let batches = (REQUEST_BYTES_MAX / options.batch_bytes.max(1)).clamp(1, partitions);
+        let wanted = match schedule.is_paced() {
+            true => schedule.count_due(plan.end_ns.saturating_sub(1)),
+            false => schedule.records(),
+        };
         Ok(Sender {
             plan,
             schedule,
-            stream,
-            window,
+            wanted,
+            state: State::Collecting,
+            has_just_sent: false,
+            in_flight: VecDeque::new(),
+            produced: Produced::nothing(),
             encoder,
             batch_records,
             request_records: batch_records * batches,
@@ -242,41 +217,29 @@ impl<'a> Sender<'a> {
         })
     }
 
-    fn run(mut self) -> Result<Produced, PerfError> {
-        wake_on_time();
-        let mut produced = Produced::nothing();
-        let wanted = self.wanted();
-        while self.next < wanted {
-            let now_ns = self.plan.clock.now_ns();
-            // What was due in time and is only a little late is sent all the same.
-            let late_ns = if self.schedule.is_paced() { LATE_LIMIT.as_nanos() as u64 } else { 0 };
-            if now_ns >= self.plan.end_ns + late_ns {
-                break;
+    fn is_over(&self, now_ns: u64) -> bool {
+        // What was due in time and is only a little late is sent all the same.
+        let late_ns = if self.schedule.is_paced() { LATE_LIMIT.as_nanos() as u64 } else { 0 };
+        self.next >= self.wanted || now_ns >= self.plan.end_ns + late_ns
+    }
+
+    fn drain(&mut self, now_ns: u64, deadline_ns: u64) -> Result<Next, PerfError> {
+        if self.in_flight.is_empty() {
+            if self.schedule.is_paced() {
+                self.produced.unsent = self.wanted - self.next;
             }
-            let waiting = self.schedule.count_due(now_ns).min(wanted) - self.next;
-            let ready_ns = self.ready_ns(waiting);
-            if now_ns < ready_ns {
-                self.plan.clock.sleep_until(ready_ns);
-                continue;
-            }
-            if !self.window.wait_for_room() {
-                return Err(PerfError::Closed);
-            }
-            let sent = self.send(wanted)?;
-            if self.encoder.acks == 0 {
-                produced.count(sent, self.plan, &self.schedule, ErrorCode::None);
-            }
+            return Ok(Next::Done);
         }
-        if self.schedule.is_paced() {
-            produced.unsent = wanted - self.next;
-        }
-        if !self.window.wait_until_empty(DRAIN_LIMIT) {
+        if now_ns >= deadline_ns {
             let message = format!("the last answers did not come within {DRAIN_LIMIT:?}");
             return Err(PerfError::Late(message));
         }
-        // Ends the receiver. A socket that is closed already has ended it before.
-        let _ = self.stream.shutdown(Shutdown::Both);
-        Ok(produced)
+        Ok(Next::WaitUntil(deadline_ns))
+    }
+
+    /// Records that are due and not sent.
+    fn waiting(&self, now_ns: u64) -> u64 {
+        self.schedule.count_due(now_ns).min(self.wanted) - self.next
     }
 
     /// When the next request can go: a batch is full, or its first record has lingered.
@@ -288,18 +251,9 @@ impl<'a> Sender<'a> {
         lingered.min(self.schedule.due_ns(self.next + self.batch_records as u64 - 1))
     }
 
-    /// Records that are due before the end.
-    fn wanted(&self) -> u64 {
-        match self.schedule.is_paced() {
-            true => self.schedule.count_due(self.plan.end_ns.saturating_sub(1)),
-            false => self.schedule.records(),
-        }
-    }
-
-    /// Sends one request with what is due now.
-    fn send(&mut self, wanted: u64) -> Result<Sent, PerfError> {
-        let now_ns = self.plan.clock.now_ns();
-        let due = self.schedule.count_due(now_ns).min(wanted) - self.next;
+    /// Encodes one request with what is due now.
+    fn begin(&mut self, now_ns: u64) {
+        let due = self.waiting(now_ns);
         let first = self.next;
         match self.encoder.keys {
             0 => self.fill_in_turn(due),
@@ -307,17 +261,12 @@ impl<'a> Sender<'a> {
         }
         self.correlation_id = self.correlation_id.wrapping_add(1);
         self.encode(now_ns);
-        let sent = Sent {
+        self.in_flight.push_back(Sent {
             correlation_id: self.correlation_id,
             first,
             count: self.next - first,
             sent_ns: now_ns,
-        };
-        if self.encoder.acks != 0 {
-            self.window.push(sent);
-        }
-        self.stream.write_all(&self.out).map_err(PerfError::io("sending a request"))?;
-        Ok(sent)
+        });
     }
 
     /// Whole batches to one partition after the other.
@@ -358,7 +307,7 @@ impl<'a> Sender<'a> {
             records: &self.bins[*place],
         };
         let batches: Vec<Batch<'_>> = self.touched.iter().map(batch).collect();
-        let (schedule, clock_ms) = (self.schedule, wall_ms());
+        let schedule = self.schedule;
         let due_ns = |record| match schedule.is_paced() {
             true => schedule.due_ns(record),
             false => now_ns,
@@ -368,7 +317,7 @@ impl<'a> Sender<'a> {
             self.correlation_id,
             self.plan.topics,
             &batches,
-            clock_ms,
+            now_ms(),
             due_ns,
         );
         for place in self.touched.drain(..) {
@@ -379,6 +328,49 @@ impl<'a> Sender<'a> {
     }
 }
 
-fn wall_ms() -> i64 {
-    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
+impl Client for Sender<'_> {
+    type Results = ();
+
+    fn poll(&mut self, now_ns: u64) -> Result<Next, PerfError> {
+        let has_just_sent = take(&mut self.has_just_sent);
+        // With acks=0, a request counts once it is written.
+        if let Some(sent) = self.in_flight.pop_front_if(|_| self.encoder.acks == 0) {
+            self.produced.count(sent, self.plan, &self.schedule, ErrorCode::None, now_ns);
+        }
+        if self.state == State::Collecting && self.is_over(now_ns) {
+            self.state = State::Draining { deadline_ns: now_ns + DRAIN_LIMIT.as_nanos() as u64 };
+        }
+        if let State::Draining { deadline_ns } = self.state {
+            return self.drain(now_ns, deadline_ns);
+        }
+        let waiting = self.waiting(now_ns);
+        let ready_ns = self.ready_ns(waiting);
+        if waiting == 0 || now_ns < ready_ns {
+            return Ok(Next::WaitUntil(ready_ns));
+        }
+        if self.in_flight.len() >= self.plan.options.in_flight {
+            self.state = State::Blocked;
+            return Ok(Next::WaitForResponse);
+        }
+        // Responses that have arrived are read first, so that the next request does not add to their latency.
+        if has_just_sent && !self.in_flight.is_empty() {
+            return Ok(Next::WaitUntil(now_ns));
+        }
+        self.begin(now_ns);
+        self.state = State::Collecting;
+        self.has_just_sent = true;
+        Ok(Next::Send { copies: 1 })
+    }
+
+    fn request(&self) -> &[u8] {
+        &self.out
+    }
+
+    fn receive(&mut self, response: &[u8], now_ns: u64, (): &mut ()) -> Result<(), PerfError> {
+        let sent = self.in_flight.pop_front().ok_or(PerfError::Malformed("Produce"))?;
+        check_correlation(response, sent.correlation_id)?;
+        let code = code_of(first_error(response)?);
+        self.produced.count(sent, self.plan, &self.schedule, code, now_ns);
+        Ok(())
+    }
 }

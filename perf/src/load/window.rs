@@ -1,72 +1,63 @@
-//! The requests of one connection that wait for their answers.
+//! When the requests of one producer may begin, and when those in flight were due.
 //!
-//! The sending thread adds to it and waits for room; the receiving thread takes the oldest with
-//! every answer. Either may end it.
+//! The unit of its schedule is a request. Without a rate, a request is due as soon as there is room
+//! for it. It does no I/O.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard};
-use std::time::Duration;
 
-/// A request on its way: a run of the producer's records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Sent {
-    pub correlation_id: i32,
-    pub first: u64,
-    pub count: u64,
-    pub sent_ns: u64,
-}
+use super::clock::Schedule;
+use super::driver::Next;
+use super::period::Period;
+use crate::error::PerfError;
 
 pub(crate) struct Window {
-    room: usize,
-    state: Mutex<State>,
-    changed: Condvar,
-}
-
-#[derive(Default)]
-struct State {
-    waiting: VecDeque<Sent>,
-    broken: bool,
+    schedule: Schedule,
+    /// The requests of this schedule that have begun.
+    begun: u64,
+    /// Of the requests without a response: `due_ns.len() <= in_flight_max`.
+    due_ns: VecDeque<u64>,
+    in_flight_max: usize,
 }
 
 impl Window {
-    pub(crate) fn new(room: usize) -> Window {
-        Window { room, state: Mutex::default(), changed: Condvar::new() }
+    pub(crate) fn new(in_flight_max: usize, schedule: Schedule) -> Window {
+        Window { schedule, begun: 0, due_ns: VecDeque::new(), in_flight_max }
     }
 
-    /// Waits until one more request may be sent; false when the connection is done for.
-    pub(crate) fn wait_for_room(&self) -> bool {
-        let full = |state: &mut State| state.waiting.len() >= self.room && !state.broken;
-        let state = self.changed.wait_while(self.lock(), full);
-        !state.expect("no holder panics").broken
+    /// The requests in flight keep their due times.
+    pub(crate) fn reschedule(&mut self, schedule: Schedule) {
+        self.schedule = schedule;
+        self.begun = 0;
     }
 
-    pub(crate) fn push(&self, sent: Sent) {
-        self.lock().waiting.push_back(sent);
+    pub(crate) fn in_flight(&self) -> usize {
+        self.due_ns.len()
     }
 
-    /// The request that an answer belongs to.
-    pub(crate) fn pop(&self) -> Option<Sent> {
-        let sent = self.lock().waiting.pop_front();
-        self.changed.notify_all();
-        sent
+    /// Begins a request if one is due and has room, and returns when it was due.
+    pub(crate) fn begin(&mut self, now_ns: u64) -> Option<u64> {
+        let due_ns = self.next_due_ns(now_ns).filter(|due_ns| *due_ns <= now_ns)?;
+        self.due_ns.push_back(due_ns);
+        self.begun += 1;
+        Some(due_ns)
     }
 
-    /// Lets the sender stop waiting: no answer will come any more.
-    pub(crate) fn break_off(&self) {
-        self.lock().broken = true;
-        self.changed.notify_all();
+    /// What to wait for if no request can begin.
+    pub(crate) fn wait(&self, now_ns: u64) -> Next {
+        self.next_due_ns(now_ns).map_or(Next::WaitForResponse, Next::WaitUntil)
     }
 
-    /// Waits until everything is answered; false when that does not happen.
-    pub(crate) fn wait_until_empty(&self, limit: Duration) -> bool {
-        let busy = |state: &mut State| !state.waiting.is_empty() && !state.broken;
-        let (state, _) =
-            self.changed.wait_timeout_while(self.lock(), limit, busy).expect("no holder panics");
-        state.waiting.is_empty()
+    /// Ends the oldest request, and records its latency.
+    pub(crate) fn end(&mut self, now_ns: u64, period: &mut Period) -> Result<(), PerfError> {
+        let due_ns = self.due_ns.pop_front().ok_or(PerfError::Malformed("no request"))?;
+        period.latency_us.saturating_record((now_ns - due_ns) / 1_000);
+        Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder panics")
+    fn next_due_ns(&self, now_ns: u64) -> Option<u64> {
+        let Window { schedule, begun, .. } = self;
+        let due_ns = if schedule.is_paced() { schedule.due_ns(*begun) } else { now_ns };
+        (self.in_flight() < self.in_flight_max && *begun < schedule.records()).then_some(due_ns)
     }
 }
 
@@ -74,30 +65,23 @@ impl Window {
 mod tests {
     use super::*;
 
-    fn sent(correlation_id: i32) -> Sent {
-        Sent { correlation_id, first: 0, count: 1, sent_ns: 0 }
+    #[test]
+    fn a_full_window_opens_with_a_response() {
+        let mut window = Window::new(2, Schedule::UNPACED);
+        assert_eq!([7, 8, 9].map(|now_ns| window.begin(now_ns)), [Some(7), Some(8), None]);
+        assert_eq!(window.wait(9), Next::WaitForResponse);
+        window.end(10, &mut Period::default()).unwrap();
+        assert_eq!(window.begin(11), Some(11));
     }
 
     #[test]
-    fn a_full_window_opens_with_an_answer() {
-        let window = Window::new(2);
-        (0..2).for_each(|id| window.push(sent(id)));
-        std::thread::scope(|scope| {
-            let waiter = scope.spawn(|| window.wait_for_room());
-            assert_eq!(window.pop(), Some(sent(0)));
-            assert!(waiter.join().unwrap());
-        });
-        assert!(!window.wait_until_empty(Duration::ZERO));
-        assert_eq!(window.pop(), Some(sent(1)));
-        assert!(window.wait_until_empty(Duration::ZERO));
-    }
-
-    #[test]
-    fn a_broken_window_holds_nobody() {
-        let window = Window::new(1);
-        window.push(sent(1));
-        window.break_off();
-        assert!(!window.wait_for_room());
-        assert!(!window.wait_until_empty(Duration::from_secs(3600)));
+    fn latency_counts_from_the_due_time() {
+        let mut window = Window::new(1, Schedule::share(1_000, 1e6, None, 0, 1));
+        assert_eq!((window.begin(0), window.wait(0)), (None, Next::WaitUntil(1_000)));
+        assert_eq!(window.begin(50_000), Some(1_000));
+        let mut period = Period::default();
+        window.end(51_000, &mut period).unwrap();
+        assert_eq!(period.latency_us.max(), 50);
+        assert!(window.end(52_000, &mut period).is_err());
     }
 }

@@ -3,23 +3,20 @@
 //! One thread serves all connections, so that the load leaves the CPUs to the brokers. It never
 //! retries: an error code, such as that of a leader change, ends the load.
 
-mod link;
 mod session;
 
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
-use rustix::event::{poll, PollFlags, Timespec};
-
-use super::clock::{wake_on_time, Clock, Schedule};
-use super::encode::{mixed, Batch, Encoder, KEY_BYTES};
+use super::clock::{Clock, Schedule};
+use super::driver::{Client, Driver, Next};
+use super::encode::{check_produced, mixed, Batch, Encoder, KEY_BYTES};
 use super::leaders::Leaders;
-use super::{histogram, producer, topics};
+use super::period::{Period, Role, SILENCE_MAX, WAIT_MAX};
+use super::topics;
+use super::window::Window;
 use crate::connection::Connection;
-use crate::error::{accepted, PerfError};
-use crate::light::{thread_cpu, Period};
+use crate::error::PerfError;
 use crate::single::now_ms;
-use link::Link;
 use session::Session;
 
 /// The key and the value together.
@@ -27,9 +24,8 @@ pub(crate) const RECORD_BYTES: usize = 256;
 const PRODUCERS: usize = 4;
 /// The limit of each producer for each leader.
 const IN_FLIGHT_MAX: usize = 5;
-const WAIT_MAX_NS: u64 = 10_000_000;
-/// The longest wait for a period's first acknowledgement, and for the last records.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Each connection numbers its records in a range of this size, so that their keys differ.
+const RECORDS_MAX: u64 = 1 << 40;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
@@ -53,12 +49,7 @@ impl Shape {
 }
 
 pub(crate) struct Load {
-    topic: [String; 1],
-    shape: Shape,
-    clock: Clock,
-    producers: Vec<Producer>,
-    consumers: Vec<(Link, Session)>,
-    sent_records: u64,
+    driver: Driver<Role<Producer, Session>>,
     consumed_records: u64,
 }
 
@@ -66,27 +57,25 @@ impl Load {
     /// The topic must be empty. The load begins at full speed.
     pub(crate) fn open(leaders: &Leaders, topic: &str, shape: Shape) -> Result<Load, PerfError> {
         let leaders = leaders.by_address();
+        if let Some((address, _)) = leaders.iter().find(|(_, led)| led.len() < shape.batches) {
+            let message = format!("{address} leads fewer than {} partitions", shape.batches);
+            return Err(PerfError::Unfit(message));
+        }
         let mut connection = Connection::open(leaders[0].0)?;
         let topic_id = topics::topic_id(&mut connection, topic)?;
         let ids = (0..PRODUCERS).map(|_| topics::producer_id(&mut connection));
         let ids: Vec<_> = ids.collect::<Result<_, _>>()?;
-        let (mut producers, mut consumers) = (Vec::new(), Vec::new());
+        let mut driver = Driver::new(Clock::start())?;
         for (address, led) in &leaders {
-            if led.len() < shape.batches {
-                let message = format!("{address} leads fewer than {} partitions", shape.batches);
-                return Err(PerfError::Unfit(message));
-            }
-            let producer_ids = std::array::from_fn(|nth| ids[nth].0);
-            consumers.push((Link::open(address)?, Session::new(topic_id, led, producer_ids)));
+            let session = Session::new(topic_id, led, std::array::from_fn(|nth| ids[nth].0));
+            driver.connect(address, Role::Consumer(session))?;
         }
-        for id in ids {
-            for (address, led) in &leaders {
-                producers.push(Producer::open(address, led, id, producers.len() as u64)?);
-            }
+        let routes = ids.iter().flat_map(|id| leaders.iter().map(move |leader| (*id, leader)));
+        for (number, (id, (address, led))) in (0..).zip(routes) {
+            driver
+                .connect(address, Role::Producer(Producer::new(topic, shape, led, id, number)))?;
         }
-        wake_on_time();
-        let (topic, clock) = ([topic.to_owned()], Clock::start());
-        Ok(Load { topic, shape, clock, producers, consumers, sent_records: 0, consumed_records: 0 })
+        Ok(Load { driver, consumed_records: 0 })
     }
 
     /// From now on, requests are due at this total rate, and their latency counts from then.
@@ -96,146 +85,123 @@ impl Load {
 
     /// Runs the load for this long. The requests in flight count in the next period.
     pub(crate) fn run_for(&mut self, time: Duration) -> Result<Period, PerfError> {
-        let (began_ns, cpu, consumed) = (self.clock.now_ns(), thread_cpu(), self.consumed_records);
-        let (mut took, mut latency_us) = (Duration::ZERO, histogram());
-        while took < time || latency_us.is_empty() {
-            self.step(&mut latency_us)?;
-            took = Duration::from_nanos(self.clock.now_ns() - began_ns);
-            if latency_us.is_empty() && took > PATIENCE {
-                return Err(PerfError::Late(format!("no acknowledgement within {PATIENCE:?}")));
-            }
-        }
-        let consumed_records = self.consumed_records - consumed;
-        Ok(Period { took, client_cpu: thread_cpu() - cpu, latency_us, consumed_records })
+        let period = self.driver.run_for(time)?;
+        self.consumed_records += period.consumed_records;
+        Ok(period)
     }
 
     /// Stops the producers, and fails unless all their records are acknowledged and consumed.
     pub(crate) fn finish(mut self) -> Result<(), PerfError> {
         self.schedule(0.0, Some(0));
-        let (began_ns, mut ignored) = (self.clock.now_ns(), histogram());
+        let began_ns = self.driver.clock.now_ns();
+        let sent_records: u64 = self.producers().map(|it| it.sent_records).sum();
+        let mut last = Period::default();
         loop {
-            let in_flight: usize = self.producers.iter().map(|it| it.link.in_flight()).sum();
-            let Load { sent_records, consumed_records, .. } = self;
+            let in_flight: usize = self.producers().map(|it| it.window.in_flight()).sum();
+            let consumed_records = self.consumed_records + last.consumed_records;
             if in_flight == 0 && consumed_records == sent_records {
                 return Ok(());
             }
-            if Duration::from_nanos(self.clock.now_ns() - began_ns) > PATIENCE {
+            if Duration::from_nanos(self.driver.clock.now_ns() - began_ns) > SILENCE_MAX {
                 return Err(PerfError::Late(format!(
-                    "after {PATIENCE:?}, the consumer has {consumed_records} of {sent_records} \
+                    "after {SILENCE_MAX:?}, the consumer has {consumed_records} of {sent_records} \
                      records, and {in_flight} Produce requests have no response"
                 )));
             }
-            self.step(&mut ignored)?;
+            self.driver.step(Some(WAIT_MAX), &mut last)?;
         }
     }
 
     fn schedule(&mut self, requests_per_s: f64, requests: Option<u64>) {
-        let (now_ns, count) = (self.clock.now_ns(), self.producers.len());
-        for (nth, producer) in self.producers.iter_mut().enumerate() {
-            producer.schedule = Schedule::share(now_ns, requests_per_s, requests, nth, count);
-            producer.begun = 0;
+        let now_ns = self.driver.clock.now_ns();
+        let count = self.producers().count();
+        for client in self.driver.clients_mut() {
+            if let Role::Producer(Producer { window, number, .. }) = client {
+                let nth = *number as usize;
+                window.reschedule(Schedule::share(now_ns, requests_per_s, requests, nth, count));
+            }
         }
     }
 
-    /// Sends what is due, waits for a socket or the next due time, and takes the responses.
-    fn step(&mut self, latency_us: &mut Histogram<u64>) -> Result<(), PerfError> {
-        let wait_ns = self.send()?.saturating_sub(self.clock.now_ns());
-        let links = self.producers.iter().map(|it| &it.link);
-        let links = links.chain(self.consumers.iter().map(|(link, _)| link));
-        let mut sockets = Vec::from_iter(links.map(Link::interest));
-        poll(&mut sockets, Some(&Timespec { tv_sec: 0, tv_nsec: wait_ns as _ }))
-            .map_err(|error| PerfError::io("poll")(error.into()))?;
-        let readable = sockets.iter().map(|it| it.revents().intersects(!PollFlags::OUT));
-        let mut readable = Vec::from_iter(readable).into_iter();
-
-        for (producer, _) in self.producers.iter_mut().zip(&mut readable).filter(|it| it.1) {
-            producer.link.receive(|body, due_ns| {
-                latency_us.saturating_record((self.clock.now_ns() - due_ns) / 1_000);
-                accepted("Produce", producer::first_error(body)?)
-            })?;
-        }
-        for ((link, session), _) in self.consumers.iter_mut().zip(readable).filter(|it| it.1) {
-            link.receive(|body, _| session.check(body).map(|new| self.consumed_records += new))?;
-        }
-        Ok(())
-    }
-
-    /// Returns the time at which it must be called again.
-    fn send(&mut self) -> Result<u64, PerfError> {
-        let now_ns = self.clock.now_ns();
-        for (link, session) in &mut self.consumers {
-            if link.in_flight() == 0 {
-                link.begin(now_ns).extend_from_slice(&session.request()?);
-            }
-            link.flush()?;
-        }
-        let mut wake_ns = now_ns + WAIT_MAX_NS;
-        for producer in &mut self.producers {
-            while producer.link.flush()? {
-                let Some(due_ns) = producer.next_due_ns(now_ns) else { break };
-                if due_ns > now_ns {
-                    wake_ns = wake_ns.min(due_ns);
-                    break;
-                }
-                let first = self.sent_records;
-                self.sent_records += (self.shape.batches * self.shape.records) as u64;
-                let records = Vec::from_iter(first..self.sent_records);
-                producer.begin(&self.topic, records.chunks(self.shape.records), due_ns);
-            }
-        }
-        Ok(wake_ns)
+    fn producers(&self) -> impl Iterator<Item = &Producer> {
+        self.driver.clients().filter_map(|client| match client {
+            Role::Producer(producer) => Some(producer),
+            Role::Consumer(_) => None,
+        })
     }
 }
 
 /// One producer's connection to one leader.
 struct Producer {
-    link: Link,
+    /// Among all such connections.
+    number: u64,
+    topic: [String; 1],
+    shape: Shape,
     encoder: Encoder,
     /// The leader's partitions, each with its next sequence number.
     partitions: Vec<(i32, i32)>,
     random: u64,
-    /// Its unit is a request, and `begun` of them have been encoded.
-    schedule: Schedule,
-    begun: u64,
+    window: Window,
+    sent_records: u64,
+    request: Vec<u8>,
 }
 
 impl Producer {
-    fn open(leader: &str, led: &[usize], id: (i64, i16), seed: u64) -> Result<Producer, PerfError> {
+    fn new(topic: &str, shape: Shape, led: &[usize], id: (i64, i16), number: u64) -> Producer {
         let mut encoder = encoder();
         (encoder.producer_id, encoder.producer_epoch) = id;
-        Ok(Producer {
-            link: Link::open(leader)?,
+        Producer {
+            number,
+            topic: [topic.to_owned()],
+            shape,
             encoder,
             partitions: led.iter().map(|partition| (*partition as i32, 0)).collect(),
-            random: seed,
-            schedule: Schedule::share(0, 0.0, None, 0, 1),
-            begun: 0,
-        })
+            random: number,
+            window: Window::new(IN_FLIGHT_MAX, Schedule::UNPACED),
+            sent_records: 0,
+            request: Vec::new(),
+        }
     }
 
-    /// `None` while no further request may begin.
-    fn next_due_ns(&self, now_ns: u64) -> Option<u64> {
-        let Producer { link, schedule, begun, .. } = self;
-        let due_ns = if schedule.is_paced() { schedule.due_ns(*begun) } else { now_ns };
-        (link.in_flight() < IN_FLIGHT_MAX && *begun < schedule.records()).then_some(due_ns)
-    }
-
-    /// Encodes a request. A partial shuffle gives each batch another partition.
-    fn begin<'a>(
-        &mut self,
-        topic: &[String],
-        batches: impl Iterator<Item = &'a [u64]>,
-        due_ns: u64,
-    ) {
-        let batches = Vec::from_iter(batches.enumerate().map(|(nth, records)| {
+    /// A partial shuffle gives each batch another partition.
+    fn encode(&mut self, due_ns: u64) {
+        let first = self.number * RECORDS_MAX + self.sent_records;
+        let count = (self.shape.batches * self.shape.records) as u64;
+        self.sent_records += count;
+        let records = Vec::from_iter(first..first + count);
+        let batches = records.chunks(self.shape.records).enumerate().map(|(nth, records)| {
             let unused = &mut self.partitions[nth..];
             unused.swap(0, mixed(&mut self.random) as usize % unused.len());
             let (partition, base_sequence) = unused[0];
             unused[0].1 += records.len() as i32;
             Batch { topic: 0, partition, base_sequence, records }
-        }));
-        self.encoder.request(self.link.begin(due_ns), 0, topic, &batches, now_ms(), |_| due_ns);
-        self.begun += 1;
+        });
+        let batches = Vec::from_iter(batches);
+        self.encoder.request(&mut self.request, 0, &self.topic, &batches, now_ms(), |_| due_ns);
+    }
+}
+
+impl Client for Producer {
+    type Results = Period;
+
+    fn poll(&mut self, now_ns: u64) -> Result<Next, PerfError> {
+        let Some(due_ns) = self.window.begin(now_ns) else { return Ok(self.window.wait(now_ns)) };
+        self.encode(due_ns);
+        Ok(Next::Send { copies: 1 })
+    }
+
+    fn request(&self) -> &[u8] {
+        &self.request
+    }
+
+    fn receive(
+        &mut self,
+        response: &[u8],
+        now_ns: u64,
+        period: &mut Period,
+    ) -> Result<(), PerfError> {
+        self.window.end(now_ns, period)?;
+        check_produced(response)
     }
 }
 

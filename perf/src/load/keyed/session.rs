@@ -12,9 +12,11 @@ use net::reader::{Malformed, Reader};
 use uuid::Uuid;
 
 use super::PRODUCERS;
+use crate::connection::frame;
 use crate::error::{accepted, PerfError};
-use crate::light::frame;
 use crate::load::consumer::{count, partition, MALFORMED};
+use crate::load::driver::{Client, Next};
+use crate::load::period::Period;
 
 /// The first version with topic ids, which current clients use.
 const FETCH_VERSION: i16 = 13;
@@ -29,6 +31,7 @@ pub(crate) struct Session {
     positions: BTreeMap<i32, Position>,
     /// The partitions whose offsets the leader does not know yet, with these offsets.
     changed: Vec<(i32, i64)>,
+    in_flight: Option<Bytes>,
 }
 
 impl Session {
@@ -39,10 +42,10 @@ impl Session {
     ) -> Session {
         let changed = Vec::from_iter(partitions.iter().map(|index| (*index as i32, 0)));
         let positions = changed.iter().map(|(index, _)| (*index, Position::default())).collect();
-        Session { topic_id, producer_ids, id: 0, epoch: 0, positions, changed }
+        Session { topic_id, producer_ids, id: 0, epoch: 0, positions, changed, in_flight: None }
     }
 
-    pub(crate) fn request(&mut self) -> Result<Bytes, PerfError> {
+    fn encode(&mut self) -> Result<Bytes, PerfError> {
         let topic = (!self.changed.is_empty()).then(|| {
             requests::fetch_topic("", self.changed.drain(..), PARTITION_MAX_BYTES)
                 .with_topic_id(self.topic_id)
@@ -55,11 +58,11 @@ impl Session {
             .with_session_epoch(self.epoch)
             .with_topics(Vec::from_iter(topic));
         self.epoch += 1;
-        frame(&request, FETCH_VERSION)
+        frame(0, &request, FETCH_VERSION)
     }
 
-    /// Takes a response without its correlation id, and returns the number of its records.
-    pub(crate) fn check(&mut self, response: &[u8]) -> Result<u64, PerfError> {
+    /// Returns the number of records in a response.
+    fn check(&mut self, response: &[u8]) -> Result<u64, PerfError> {
         let (reader, mut records) = (&mut Reader::new(response), 0);
         let (code, id) = code_and_session(reader).map_err(|_| MALFORMED)?;
         accepted("Fetch", code)?;
@@ -87,7 +90,30 @@ impl Session {
     }
 }
 
+impl Client for Session {
+    type Results = Period;
+
+    fn poll(&mut self, _now_ns: u64) -> Result<Next, PerfError> {
+        if self.in_flight.is_some() {
+            return Ok(Next::WaitForResponse);
+        }
+        self.in_flight = Some(self.encode()?);
+        Ok(Next::Send { copies: 1 })
+    }
+
+    fn request(&self) -> &[u8] {
+        self.in_flight.as_deref().unwrap_or_default()
+    }
+
+    fn receive(&mut self, response: &[u8], _: u64, period: &mut Period) -> Result<(), PerfError> {
+        self.in_flight.take().ok_or(PerfError::Malformed("no request"))?;
+        period.consumed_records += self.check(response)?;
+        Ok(())
+    }
+}
+
 fn code_and_session(reader: &mut Reader<'_>) -> Result<(i16, i32), Malformed> {
+    reader.i32()?; // correlation id
     reader.skip_tagged_fields()?;
     reader.i32()?; // throttle time
     Ok((reader.i16()?, reader.i32()?))

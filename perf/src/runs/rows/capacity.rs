@@ -9,7 +9,7 @@ use rustix::thread::{sched_getaffinity, sched_setaffinity, CpuSet};
 
 use super::{figure, Figure, Row, STORING};
 use crate::error::PerfError;
-use crate::light::{Load, Shape};
+use crate::load::light::{self, Shape};
 use crate::load::topics;
 use crate::process::{self, CpuClock};
 use crate::runs::fio::{self, Pattern};
@@ -212,7 +212,7 @@ fn drive(
     shape: Shape,
     scale: f64,
 ) -> Result<Figures, PerfError> {
-    let mut load = Load::open(&broker.address(), TOPIC, shape)?;
+    let mut load = light::open(&broker.address(), TOPIC, shape)?;
     let request_bytes = (shape.records * shape.record_bytes) as u64;
     let (mut most, mut calm, mut steps, mut bytes) = (0.0, 0, 0, 0);
     while calm < CALM_STEPS

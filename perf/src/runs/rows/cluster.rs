@@ -9,7 +9,7 @@ use super::latency::percentiles;
 use super::peak::{self, Load};
 use super::{figure, idle, Figure};
 use crate::error::PerfError;
-use crate::failover::Stream;
+use crate::load::failover::Stream;
 use crate::load::topics;
 use crate::runs::cluster::{Cluster, NODES};
 use crate::runs::disk_floor;

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{figure, Figure};
 use crate::error::PerfError;
-use crate::failover::Stream;
+use crate::load::failover::Stream;
 use crate::load::topics;
 use crate::runs::cluster::Cluster;
 use crate::runs::lab::{number, Turn};

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use super::endurance::{fill, produced, PARTITIONS};
 use super::{figure, Figure};
 use crate::error::PerfError;
-use crate::failover::Stream;
+use crate::load::failover::Stream;
 use crate::load::topics;
 use crate::runs::cluster::Cluster;
 use crate::runs::lab::{run, Turn};

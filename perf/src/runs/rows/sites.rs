@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use super::latency::percentiles;
 use super::{figure, Figure};
 use crate::error::PerfError;
-use crate::failover::Stream;
+use crate::load::failover::Stream;
 use crate::load::topics;
 use crate::runs::lab::Turn;
 use crate::runs::record::Figures;

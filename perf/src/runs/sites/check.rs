@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{others, Sites, AMS, FARTHEST_MS, FRA, LON, PARTITIONS, ROUND_TRIPS_MS};
 use crate::connection::Connection;
 use crate::error::PerfError;
-use crate::failover::Stream;
+use crate::load::failover::Stream;
 use crate::load::topics::{self, End};
 use crate::runs::lab::{Tools, Turn};
 use crate::runs::metrics;

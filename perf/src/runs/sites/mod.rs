@@ -18,7 +18,7 @@ use super::seat::{Seat, SITES};
 use super::subject::{Brokers, Subject};
 use crate::connection::Connection;
 use crate::error::{accepted, PerfError};
-use crate::failover::Stream;
+use crate::load::failover::Stream;
 use crate::load::leaders::Leaders;
 use crate::load::topics;
 use links::Links;

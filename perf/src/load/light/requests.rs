@@ -1,16 +1,14 @@
 //! The requests of the light load, and what it reads of their responses.
 
-use std::time::UNIX_EPOCH;
-
 use bytes::Bytes;
-use kafka_protocol::protocol::{Request, StrBytes};
 use net::batch::BatchHeader;
 use net::builder::BatchBuilder;
-use net::client::encode_frame;
 
 use super::Shape;
+use crate::connection::frame;
 use crate::error::PerfError;
 use crate::load::topics::code_of;
+use crate::single;
 
 /// In these versions, all fields up to the records have fixed positions after the topic's name.
 const PRODUCE_VERSION: i16 = 7;
@@ -24,7 +22,7 @@ const RECORDS_AFTER_ERROR: usize = 26;
 
 /// The values are lines of JSON with random numbers, which lz4 and zstd shrink about as much as real events.
 pub(crate) fn batch(shape: &Shape) -> Result<Bytes, PerfError> {
-    let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+    let now_ms = single::now_ms();
     let (mut batch, mut random) = (BatchBuilder::new().codec(shape.codec), 1_u64);
     for _ in 0..shape.records {
         let mut value = String::new();
@@ -39,18 +37,13 @@ pub(crate) fn batch(shape: &Shape) -> Result<Bytes, PerfError> {
 }
 
 pub(crate) fn produce(topic: &str, partition: usize, batch: &Bytes) -> Result<Bytes, PerfError> {
-    frame(&requests::produce(topic, partition as i32, batch.clone(), 60_000), PRODUCE_VERSION)
+    frame(0, &requests::produce(topic, partition as i32, batch.clone(), 60_000), PRODUCE_VERSION)
 }
 
 pub(crate) fn fetch(topic: &str, partition: usize, offset: i64) -> Result<Bytes, PerfError> {
     let request = requests::fetch(topic, partition as i32, offset, FETCH_BYTES);
     let request = request.with_max_wait_ms(500).with_min_bytes(1).with_max_bytes(FETCH_BYTES);
-    frame(&request, FETCH_VERSION)
-}
-
-pub(crate) fn frame(request: &impl Request, version: i16) -> Result<Bytes, PerfError> {
-    encode_frame(&StrBytes::from_static_str("light"), 0, request, version)
-        .map_err(|error| PerfError::Codec(error.to_string()))
+    frame(0, &request, FETCH_VERSION)
 }
 
 pub(crate) fn check_acknowledgement(response: &[u8]) -> Result<(), PerfError> {
