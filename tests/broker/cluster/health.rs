@@ -32,13 +32,13 @@ fn status_and_console_say_that_min_insync_replicas_rejects_writes() {
 
 #[test]
 fn the_manual_has_a_remedy_for_every_kind_of_problem() {
-    let manual = include_str!("../../../docs/monitoring.md");
+    let manual = include_str!("../../../docs/reference/problems.md");
     let metrics = http::get(Broker::start().port(), "/metrics").body;
     let series = metrics.lines().filter(|line| line.starts_with("chronik_health_problems{"));
     let labels: Vec<Vec<&str>> = series.map(|line| line.split('"').collect()).collect();
     assert!(!labels.is_empty());
     for label in labels {
         let row = format!("\n| `{}` | {} |", label[1], label[3]);
-        assert!(manual.contains(&row), "docs/monitoring.md lacks {row}");
+        assert!(manual.contains(&row), "docs/reference/problems.md lacks {row}");
     }
 }

@@ -1,8 +1,8 @@
 //! The kinds of health problems, each with its severity and remedy. Pure; any shard.
 //!
-//! To add a kind, add a row to the table below and to `docs/monitoring.md`, and report it in
-//! `node.rs`. `/health`, the metrics, `cluster status` and the console of every node then show it,
-//! and a critical one fires the alert `ChronikCriticalProblem`.
+//! To add a kind, add a row to the table below and to `docs/reference/problems.md`, and report
+//! it in `node.rs`. `/health`, the metrics, `cluster status` and the console of every node then show
+//! it, and a critical one fires the alert `ChronikCriticalProblem`.
 
 use metadata::NodeId;
 use serde_json::{json, Value};
