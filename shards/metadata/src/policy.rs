@@ -108,6 +108,14 @@ impl Policy {
 }
 
 impl Strictness {
+    pub fn name(self) -> &'static str {
+        match self {
+            Strictness::Off => "off",
+            Strictness::Strict => "strict",
+            Strictness::Relaxed => "relaxed",
+        }
+    }
+
     fn read(fields: &mut Fields<'_>) -> Result<Strictness, DecodeError> {
         let (found, all) =
             (fields.u8()?, [Strictness::Off, Strictness::Strict, Strictness::Relaxed]);

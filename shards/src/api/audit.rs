@@ -3,18 +3,18 @@
 //! They are begun before the request is handled, and the codes in its response settle them.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
+use std::fmt::{self, Display};
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::messages::{RequestKind, ResponseKind};
+use kafka_protocol::messages::{ElectLeadersRequest, RequestKind, ResponseKind};
 use net::audit::{self, json, Event, Value};
 use net::{ApiKey, ConnectionContext, ErrorCode, Request, StrBytes};
 
 pub use net::audit::Origin;
 
 use crate::shard::audit::is_uncertain;
-use crate::shard::audit::text::{described, setting, shown, TEXT_MAX_BYTES};
+use crate::shard::audit::text::{described, listed, quoted, setting, setting_text, TEXT_MAX_BYTES};
 pub use crate::shard::audit::{note_refused_node, Entry};
 use crate::shard::Broker;
 
@@ -43,11 +43,11 @@ impl Changes {
     /// None if the request changes nothing that is audited here. Users, ACLs, quotas and tokens are in `security`.
     pub(crate) fn of(broker: &Broker, request: &Request, body: &RequestKind) -> Option<Changes> {
         let mut asked = BTreeMap::new();
-        let mut note = |name: &StrBytes, number: i32, details: &dyn Debug, fields: Value| {
+        let mut note = |name: &StrBytes, number: i32, details: &dyn Display, fields: Value| {
             // An item may be repeated with other details.
             let (known, all): &mut Details = asked.entry((name.clone(), number)).or_default();
             if known.len() < TEXT_MAX_BYTES {
-                let details = Some(described(details)).filter(|it| it != "()");
+                let details = Some(described(details)).filter(|it| !it.is_empty());
                 all.extend(audit::is_on().then_some(fields));
                 known.extend(details.map(|it| format!(" {it}")));
             } else if !known.ends_with('…') {
@@ -58,7 +58,7 @@ impl Changes {
         asked_of_others(body, &mut note);
         let group = asked_of_groups(broker, &request.context, body, &mut note);
         let text = || match group {
-            Some(group) => format!("{:?} of group {}:", request.api_key, described(&group)),
+            Some(group) => format!("{:?} of group {}:", request.api_key, described(&quoted(group))),
             None => format!("{:?}", request.api_key),
         };
         (!asked.is_empty()).then(|| Changes {
@@ -95,7 +95,7 @@ impl Changes {
     fn entry(&self, (name, number): &Key, (details, fields): &Details) -> Entry {
         let mut text = self.common.clone();
         if !name.is_empty() {
-            text += &format!(" {}", described(&name.as_str()));
+            text += &format!(" {}", described(&quoted(name)));
         }
         if *number >= 0 {
             text += &format!(" partition {number}");
@@ -143,14 +143,13 @@ fn type_name(resource_type: i8) -> &'static str {
     }
 }
 
-type Ask<'a> = dyn FnMut(&StrBytes, i32, &dyn Debug, Value) + 'a;
+type Ask<'a> = dyn FnMut(&StrBytes, i32, &dyn Display, Value) + 'a;
 type Tell<'a> = dyn FnMut(&StrBytes, i32, i16) + 'a;
 
 fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
     use RequestKind as Q;
     match body {
         Q::CreateTopics(q) if !q.validate_only => q.topics.iter().for_each(|it| {
-            let configs = Vec::from_iter(it.configs.iter().map(|it| (&it.name, &it.value)));
             let (partitions, replicas) = (it.num_partitions, it.replication_factor);
             let set = it.configs.iter().map(|it| setting("set", &it.name, it.value.as_deref()));
             let fields = json!({
@@ -158,7 +157,12 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
                 "replication_factor": replicas,
                 "configs": Vec::from_iter(set),
             });
-            let details = format_args!("partitions {partitions}, replicas {replicas}, {configs:?}");
+            let details = fmt::from_fn(|f| {
+                write!(f, "partitions {partitions}, replicas {replicas}")?;
+                it.configs.iter().try_for_each(|it| {
+                    write!(f, ", {}", setting_text("set", &it.name, it.value.as_deref()))
+                })
+            });
             note(&it.name, WHOLE, &details, fields);
         }),
         Q::DeleteTopics(q) => {
@@ -174,7 +178,7 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
                 .filter_map(|it| it.name.clone().map(|name| name.0).or_else(|| by_id(it.topic_id)));
             names
                 .chain(q.topic_names.iter().map(|name| name.0.clone()))
-                .for_each(|name| note(&name, WHOLE, &(), Value::Null));
+                .for_each(|name| note(&name, WHOLE, &"", Value::Null));
         }
         Q::CreatePartitions(q) if !q.validate_only => q.topics.iter().for_each(|it| {
             let fields = json!({ "partitions": it.count });
@@ -190,7 +194,10 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
             for it in &topic.partitions {
                 let nodes =
                     it.replicas.as_ref().map(|all| Vec::from_iter(all.iter().map(|node| node.0)));
-                let details = format_args!("to nodes {nodes:?}");
+                let details = fmt::from_fn(|f| match &nodes {
+                    Some(nodes) => write!(f, "to nodes {}", listed(nodes.iter())),
+                    None => f.write_str("cancelled"),
+                });
                 note(&topic.name, it.partition_index, &details, json!({ "replicas": nodes }));
             }
         }),
@@ -214,10 +221,10 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
     let nameless = &StrBytes::default();
     match body {
         Q::AlterConfigs(q) if !q.validate_only => q.resources.iter().for_each(|it| {
-            let configs = Vec::from_iter(
-                it.configs.iter().map(|it| (&it.name, shown(&it.name, it.value.as_deref()))),
+            let configs = listed(
+                it.configs.iter().map(|it| setting_text("set", &it.name, it.value.as_deref())),
             );
-            let details = format_args!("({}) {configs:?}", type_name(it.resource_type));
+            let details = format_args!("({}) {configs}", type_name(it.resource_type));
             let fields = Vec::from_iter(
                 it.configs.iter().map(|it| setting("set", &it.name, it.value.as_deref())),
             );
@@ -232,11 +239,11 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
             let verb = |code| {
                 ["set", "delete", "append", "subtract"].get(code as usize).copied().unwrap_or("?")
             };
-            let configs = it.configs.iter().map(|it| {
-                (verb(it.config_operation), &it.name, shown(&it.name, it.value.as_deref()))
-            });
-            let configs = Vec::from_iter(configs);
-            let details = format_args!("({}) {configs:?}", type_name(it.resource_type));
+            let configs =
+                listed(it.configs.iter().map(|it| {
+                    setting_text(verb(it.config_operation), &it.name, it.value.as_deref())
+                }));
+            let details = format_args!("({}) {configs}", type_name(it.resource_type));
             let fields = Vec::from_iter(
                 it.configs
                     .iter()
@@ -249,23 +256,7 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
                 json!({ "configs": fields }),
             );
         }),
-        Q::ElectLeaders(q) => {
-            let kind = if q.election_type == 0 { "preferred" } else { "unclean" };
-            let asked = |topics: &Vec<_>| Vec::from_iter(topics.iter().map(partitions_of));
-            match q.topic_partitions.as_ref().map(asked) {
-                Some(asked) => {
-                    let all = Vec::from_iter(asked.iter().map(|it| (it.0.as_str(), &it.1)));
-                    let fields = json!({ "election": kind, "partitions": all });
-                    note(nameless, WHOLE, &format_args!("{kind}, of {asked:?}"), fields);
-                }
-                None => note(
-                    nameless,
-                    WHOLE,
-                    &format_args!("{kind}, of all partitions"),
-                    json!({ "election": kind }),
-                ),
-            }
-        }
+        Q::ElectLeaders(q) => asked_of_election(q, note),
         Q::UnregisterBroker(q) => {
             note(nameless, WHOLE, &q.broker_id.0, json!({ "node_id": q.broker_id.0 }))
         }
@@ -273,16 +264,27 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
             let levels =
                 q.feature_updates.iter().map(|it| (it.feature.as_str(), it.max_version_level));
             let levels = Vec::from_iter(levels);
-            note(nameless, WHOLE, &levels, json!({ "features": levels }));
+            let details =
+                listed(levels.iter().map(|(name, level)| format!("{} to {level}", quoted(name))));
+            note(nameless, WHOLE, &details, json!({ "features": levels }));
         }
         _ => {}
     }
 }
 
-fn partitions_of(
-    topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions,
-) -> (StrBytes, Vec<i32>) {
-    (topic.topic.0.clone(), topic.partitions.clone())
+fn asked_of_election(request: &ElectLeadersRequest, note: &mut Ask<'_>) {
+    let nameless = &StrBytes::default();
+    let kind = if request.election_type == 0 { "preferred" } else { "unclean" };
+    let Some(topics) = &request.topic_partitions else {
+        let details = format_args!("{kind}, of all partitions");
+        return note(nameless, WHOLE, &details, json!({ "election": kind }));
+    };
+    let all = Vec::from_iter(topics.iter().map(|it| (it.topic.as_str(), &it.partitions)));
+    let topics = listed(all.iter().map(|(topic, partitions)| {
+        format!("{} partitions {}", quoted(topic), listed(partitions.iter()))
+    }));
+    let fields = json!({ "election": kind, "partitions": all });
+    note(nameless, WHOLE, &format_args!("{kind}, of {topics}"), fields);
 }
 
 /// Returns the group, if the request is about one.
@@ -295,12 +297,12 @@ fn asked_of_groups<'a>(
     use RequestKind as Q;
     match body {
         Q::DeleteGroups(q) => {
-            q.groups_names.iter().for_each(|it| note(it, WHOLE, &(), Value::Null))
+            q.groups_names.iter().for_each(|it| note(it, WHOLE, &"", Value::Null))
         }
         Q::OffsetDelete(q) => {
             for topic in &q.topics {
                 for it in &topic.partitions {
-                    note(&topic.name, it.partition_index, &(), Value::Null);
+                    note(&topic.name, it.partition_index, &"", Value::Null);
                 }
             }
             return Some(&q.group_id);
@@ -316,7 +318,7 @@ fn asked_of_groups<'a>(
             return Some(&q.group_id);
         }
         Q::DeleteShareGroupOffsets(q) => {
-            q.topics.iter().for_each(|it| note(&it.topic_name, WHOLE, &(), Value::Null));
+            q.topics.iter().for_each(|it| note(&it.topic_name, WHOLE, &"", Value::Null));
             return Some(&q.group_id);
         }
         Q::OffsetCommit(q) if q.generation_id_or_member_epoch < 0 => {
@@ -329,9 +331,12 @@ fn asked_of_groups<'a>(
                 for topic in &q.topics {
                     let offsets =
                         topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
-                    let all = BTreeMap::from_iter(offsets.clone());
+                    let details =
+                        listed(offsets.clone().map(|(partition, offset)| {
+                            format!("partition {partition} to {offset}")
+                        }));
                     let fields = json!({ "offsets": Vec::from_iter(offsets) });
-                    note(&topic.name, WHOLE, &format_args!("to {all:?}"), fields);
+                    note(&topic.name, WHOLE, &details, fields);
                 }
             }
             return Some(&q.group_id);
@@ -340,11 +345,11 @@ fn asked_of_groups<'a>(
         Q::LeaveGroup(q) => {
             for it in &q.members {
                 let member = it.group_instance_id.as_ref().unwrap_or(&it.member_id);
-                note(member, WHOLE, &(), Value::Null);
+                note(member, WHOLE, &"", Value::Null);
             }
             if !q.member_id.is_empty() {
                 let fields = json!({ "member_id": q.member_id.as_str() });
-                note(&StrBytes::default(), WHOLE, &q.member_id, fields);
+                note(&StrBytes::default(), WHOLE, &quoted(&q.member_id), fields);
             }
             return Some(&q.group_id);
         }

@@ -15,7 +15,6 @@ use net::{ConnectionContext, RequestKind, ResponseKind, StrBytes};
 use super::admin::{Admin, SUBMIT_TIMEOUT};
 use super::errors::Refusal;
 use crate::api::audit::Origin;
-use crate::shard::audit::text::described;
 use crate::shard::audit::{self, access};
 
 /// Handles a request for users, ACLs or quotas; none if it is another one.
@@ -60,7 +59,7 @@ async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut
     let entries = Vec::from_iter(
         changes
             .iter()
-            .map(|it| audit::Entry::of(context, described(it)).describing(|| access::event(it))),
+            .map(|it| audit::Entry::of(context, access::text(it)).describing(|| access::event(it))),
     );
     let adds_user = changes.iter().any(|change| matches!(change, Change::SetCredential(..)));
     if adds_user && admin.image().access().decoy_key.is_none() {

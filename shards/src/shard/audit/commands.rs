@@ -99,8 +99,7 @@ fn of_restore(step: &RestoreStep) -> Option<Event> {
 fn of_policy(step: &PolicyStep) -> Event {
     match step {
         PolicyStep::Strictness { to, .. } => {
-            let strictness = format!("{to:?}").to_lowercase();
-            Event::new("SetStrictness").with(json!({ "strictness": strictness }))
+            Event::new("SetStrictness").with(json!({ "strictness": to.name() }))
         }
         PolicyStep::Protect(protection) => {
             Event::new("SetProtection").with(json!({ "protection": protection.name() }))

@@ -21,7 +21,7 @@ use metadata::{Command, Image, NodeId, Outcome, SubmitError};
 use net::audit::{self, json, Event, Kind, Origin};
 use net::ConnectionContext;
 
-use text::described;
+use text::{described, quoted};
 
 pub struct Entry {
     author: Author,
@@ -141,7 +141,7 @@ impl Entries {
         }
         let entry = |event: Event| {
             let mut text = event.action.clone();
-            text.extend(event.resource.iter().map(|it| format!(" {}", described(&it.1))));
+            text.extend(event.resource.iter().map(|it| format!(" {}", described(&quoted(&it.1)))));
             if !event.details.is_null() {
                 text += &described(&format_args!(" {}", event.details));
             }

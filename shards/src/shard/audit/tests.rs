@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata::access::Change;
+use metadata::access::{Change, Limit, QuotaEntity, QuotaName, Rate};
 use metadata::balancing::BalanceStep;
 use metadata::policy::PolicyStep;
 use metadata::{
@@ -105,6 +105,23 @@ fn every_kind_of_command_is_classified() {
         let actions = String::from_iter(events.iter().map(|it| it.action.as_str()));
         assert!(actions == action, "{command:?} is logged as {actions:?}");
         assert!(!format!("{events:?}").contains("hush"), "{events:?}");
+    }
+}
+
+#[test]
+fn changes_of_access_are_plain_text() {
+    let credential = Credential::of_password(Hash::Sha256, &Secret::new("hush"), [0; 16]);
+    let user = QuotaName::Exact("al".into());
+    let entity = QuotaEntity { user, client_id: QuotaName::Default, ip: QuotaName::Absent };
+    for (change, line) in [
+        (Change::SetCredential("a\nl".into(), credential), r#"SetPassword "a\nl" (SCRAM-SHA-256)"#),
+        (
+            Change::SetQuota(entity, Rate::Fetch, Limit::new(1.5)),
+            r#"AlterClientQuotas of user "al", default client id: set consumer_byte_rate=1.5"#,
+        ),
+        (Change::ExpireToken("id".into(), None), r#"ExpireDelegationToken "id" now"#),
+    ] {
+        assert_eq!(super::access::text(&change), line);
     }
 }
 

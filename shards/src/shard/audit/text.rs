@@ -1,13 +1,12 @@
-//! Shortens the description of a change for the audit log, without copying what is left out. Pure.
+//! The plain text of a change for the audit log, shortened without copying what is left out. Pure.
 //!
-//! Each quoted string is cut by itself, so that a long name or value hides nothing that follows it. A cut ends with `…`.
+//! Text from a client is always [`quoted`], which escapes it. Each quoted string is cut by itself, so
+//! that a long name or value hides nothing that follows it. A cut ends with `…`.
 
-use std::fmt::{self, Debug, Write};
+use std::fmt::{self, Display, Write};
 
 use net::audit::{json, Value};
 
-/// Their values are shown without them.
-const WRAPPERS: [&str; 2] = ["Some", "Limit"];
 const STRING_MAX_CHARS: usize = 255;
 /// Enough for all configurations of a topic.
 pub(crate) const TEXT_MAX_BYTES: usize = 16 << 10;
@@ -28,9 +27,35 @@ pub(crate) fn shown<'a>(name: &str, value: Option<&'a str>) -> &'a str {
     }
 }
 
-pub(crate) fn described(what: &dyn Debug) -> String {
+/// The same change as text, such as `set "retention.ms"="8"`.
+pub(crate) fn setting_text(operation: &str, name: &str, value: Option<&str>) -> impl Display {
+    fmt::from_fn(move |f| {
+        write!(f, "{operation} {}", quoted(name))?;
+        match value {
+            Some(_) => write!(f, "={}", quoted(shown(name, value))),
+            None => Ok(()),
+        }
+    })
+}
+
+/// In double quotes, with quotes, backslashes and control characters escaped.
+pub(crate) fn quoted(text: &str) -> impl Display {
+    fmt::from_fn(move |f| write!(f, "{text:?}"))
+}
+
+/// Separated by commas, or `none`.
+pub(crate) fn listed(items: impl Iterator<Item: Display> + Clone) -> impl Display {
+    fmt::from_fn(move |f| {
+        let mut items = items.clone();
+        let Some(first) = items.next() else { return f.write_str("none") };
+        write!(f, "{first}")?;
+        items.try_for_each(|item| write!(f, ", {item}"))
+    })
+}
+
+pub(crate) fn described(what: &dyn Display) -> String {
     let mut short = Short::default();
-    if write!(short, "{what:?}").is_err() {
+    if write!(short, "{what}").is_err() {
         short.text.push('…');
     }
     short.text
@@ -42,24 +67,6 @@ struct Short {
     /// How many characters the current string has had, an escaped one counting once.
     quoted: Option<usize>,
     after_backslash: bool,
-    /// For each open parenthesis, whether it is that of a wrapper.
-    open: Vec<bool>,
-}
-
-impl Short {
-    fn push_unquoted(&mut self, it: char) {
-        if it == '(' {
-            let start = self.text.trim_end_matches(char::is_alphabetic).len();
-            let is_wrapper = WRAPPERS.contains(&&self.text[start..]);
-            self.open.push(is_wrapper);
-            if is_wrapper {
-                return self.text.truncate(start);
-            }
-        }
-        if it != ')' || self.open.pop() != Some(true) {
-            self.text.push(it);
-        }
-    }
 }
 
 impl Write for Short {
@@ -73,8 +80,7 @@ impl Write for Short {
                 Some(count) => Some(count + usize::from(!is_escaped)),
             };
             match self.quoted {
-                None => self.push_unquoted(it),
-                Some(..=STRING_MAX_CHARS) => self.text.push(it),
+                None | Some(..=STRING_MAX_CHARS) => self.text.push(it),
                 Some(count) if count == STRING_MAX_CHARS + 1 && !is_escaped => self.text.push('…'),
                 Some(_) => {}
             }
@@ -91,17 +97,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_have_no_wrappers_but_strings_stay_unchanged() {
-        let text = described(&Some((format_args!("Some(Limit(1.5))"), Some("Some(a)"))));
-        assert_eq!(text, r#"(1.5, "Some(a)")"#);
+    fn settings_are_plain_escaped_and_without_secrets() {
+        let settings = [
+            ("set", "retention.ms", Some("Some(8)\n")),
+            ("delete", "a\"b", None),
+            ("set", "ssl.key.password", Some("hush")),
+        ];
+        let texts = settings.iter().map(|(verb, name, value)| setting_text(verb, name, *value));
+        assert_eq!(
+            described(&listed(texts)),
+            r#"set "retention.ms"="Some(8)\n", delete "a\"b", set "ssl.key.password"="(not shown)""#
+        );
+        assert_eq!(described(&listed(0..0)), "none");
     }
 
     #[test]
     fn a_long_string_hides_nothing_after_it() {
-        assert_eq!(described(&("a\"b", 1)), r#"("a\"b", 1)"#);
-        let quotes = described(&("\"".repeat(9000), "last"));
-        assert_eq!(quotes, format!(r#"("{}…", "last")"#, r#"\""#.repeat(255)));
-        let many = described(&vec![7; 100_000]);
+        assert_eq!(described(&format_args!("{}, 1", quoted("a\"b"))), r#""a\"b", 1"#);
+        let long = "\"".repeat(9000);
+        let quotes = described(&listed([&*long, "last"].into_iter().map(quoted)));
+        assert_eq!(quotes, format!(r#""{}…", "last""#, r#"\""#.repeat(255)));
+        let many = described(&listed(std::iter::repeat_n(7, 100_000)));
         assert!(many.len() < TEXT_MAX_BYTES + 8 && many.ends_with('…'));
     }
 }
