@@ -50,7 +50,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "client",
         ],
     ),
-    ("shards/links", &["rt", "wal", "net", "replication", "shards", "client", "admin"]),
+    ("shards/links", &["rt", "wal", "net", "shards", "client", "admin"]),
     ("shards/registry", &["rt", "wal", "net", "schemas", "shards"]),
     (
         "console",
