@@ -453,6 +453,7 @@ impl World {
 impl Drop for World {
     fn drop(&mut self) {
         self.inner.end();
+        seeds::record_history(self.trace_hash());
     }
 }
 

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io::Write;
 use std::panic::{catch_unwind, resume_unwind, AssertUnwindSafe};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,6 +21,16 @@ const REVEALED_MIN: usize = 5;
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|error| panic!("{name}={text}: {error}")))
+}
+
+/// Appends the hash of a finished simulation to the file that `CHRONIK_HISTORIES` names, if any.
+pub(super) fn record_history(trace_hash: u64) {
+    let Some(path) = std::env::var_os("CHRONIK_HISTORIES") else { return };
+    let line = format!("{trace_hash:016x}\n");
+    let file = std::fs::File::options().create(true).append(true).open(&path);
+    if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
+        panic!("CHRONIK_HISTORIES={}: {error}", path.display());
+    }
 }
 
 /// Which seeds a run has, from the environment.
