@@ -25,6 +25,8 @@ pub(crate) enum Unsupported {
     Url,
     #[error("a backslash does not escape a space in a path; remove it")]
     EscapedSpace,
+    #[error("`$$` may stand for one `$` or for two; write the full path, and create it first")]
+    DoubleDollar,
 }
 
 /// Reads the value of a flag.
@@ -62,7 +64,11 @@ pub(crate) fn meaning(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> 
 /// Refuses an expanded path that has an unsupported form, unless it exists.
 pub(crate) fn check(path: &Path) -> Result<(), Unsupported> {
     let text = path.to_string_lossy();
-    let forms = [("file://", Unsupported::Url), ("\\ ", Unsupported::EscapedSpace)];
+    let forms = [
+        ("file://", Unsupported::Url),
+        ("\\ ", Unsupported::EscapedSpace),
+        ("$$", Unsupported::DoubleDollar),
+    ];
     match forms.into_iter().find(|(sign, _)| text.contains(*sign)) {
         Some((_, form)) if !may_exist(path) => Err(form),
         _ => Ok(()),
@@ -80,6 +86,10 @@ fn expanded(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Meaning {
     }
     if text.contains("$$") {
         return Meaning::Unknown("`$$` may stand for one `$` or for two".into());
+    }
+    // A variable that is missing by mistake would select another data directory.
+    if text.contains("${") && text.contains(":-") {
+        return Meaning::Unknown("`${NAME:-default}` is not expanded".into());
     }
     let text = word::unquoted(text);
     let value = |name: &str| variable(name).filter(|value| !value.is_empty());
@@ -109,14 +119,15 @@ mod tests {
         }
         assert_eq!(read("/a~ #1/b$"), Meaning::Clear("/a~ #1/b$".into()));
         assert_eq!(read("$DISK/data"), Meaning::Unknown("$DISK is not set".into()));
-        for doubtful in ["~bob/data", "/data # the fast disk", "/data$$"] {
+        for doubtful in ["~bob/data", "/data # the fast disk", "/data$$", "${DISK:-/a}/b"] {
             assert!(matches!(read(doubtful), Meaning::Unknown(_)), "{doubtful}");
         }
         assert!(matches!(meaning("~/data", &|_| None), Meaning::Unknown(_)));
     }
 
     #[test]
-    fn a_url_and_an_escaped_space_are_refused() {
+    fn a_url_and_escapes_are_refused() {
+        assert_eq!(check(&meant("~/backup$$")), Err(Unsupported::DoubleDollar));
         assert_eq!(check(&meant("file:///home/a/my data")), Err(Unsupported::Url));
         assert_eq!(check(&meant("/home/a/my\\ data")), Err(Unsupported::EscapedSpace));
     }
