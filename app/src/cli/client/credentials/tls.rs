@@ -97,8 +97,9 @@ fn authorities_in(directory: &Path) -> Result<Authorities, String> {
     let mut all = Vec::new();
     for entry in directory.read_dir().map_err(failed)? {
         let path = Some(entry.map_err(failed)?.path()).filter(|path| path.is_file());
-        let pem = path.and_then(|path| text::read(&path).ok());
-        all.extend(pem.filter(|pem| Authorities::parse(pem.as_bytes()).is_ok()));
+        let pem = path.and_then(|path| text::pem_or_binary(&path).ok());
+        let pem = pem.filter(|pem| String::from_utf8_lossy(pem).contains("-----BEGIN "));
+        all.extend(pem.filter(|pem| Authorities::parse(pem).is_ok()));
     }
-    Authorities::parse(all.join("\n").as_bytes()).map_err(failed)
+    Authorities::parse(&all.join(&b'\n')).map_err(failed)
 }
