@@ -180,7 +180,7 @@ fn the_audit_log_says_who_has_changed_what() {
     let log = broker.log();
     for change in [
         r#"CreateTopics "orders" partitions 1, replicas 1, set "retention.ms"="7""#,
-        r#"OffsetCommit of group "shop": "orders" partition 0 to 0"#,
+        r#"OffsetCommit of group "shop": "orders" 0=0"#,
         r#"DeleteRecords "orders" partition 0 before offset 99 before offset 0"#,
         r#"CreatePartitions "orders" to 2"#,
         r#"IncrementalAlterConfigs "orders" (topic) set "retention.ms"="8""#,

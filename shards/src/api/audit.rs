@@ -331,10 +331,9 @@ fn asked_of_groups<'a>(
                 for topic in &q.topics {
                     let offsets =
                         topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
-                    let details =
-                        listed(offsets.clone().map(|(partition, offset)| {
-                            format!("partition {partition} to {offset}")
-                        }));
+                    let details = listed(
+                        offsets.clone().map(|(partition, offset)| format!("{partition}={offset}")),
+                    );
                     let fields = json!({ "offsets": Vec::from_iter(offsets) });
                     note(&topic.name, WHOLE, &details, fields);
                 }
