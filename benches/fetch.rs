@@ -38,8 +38,8 @@ pub fn bench(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("fetch");
     for (name, max_bytes) in [("one batch of 16 KiB", 1), ("1 MiB", 1 << 20)] {
         group.bench_function(name, |bencher| {
-            let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-            let mut client = Client::of_a_filled_broker(folder.path());
+            let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+            let mut client = Client::of_a_filled_broker(directory.path());
             let request = encoded(&fetch(max_bytes), FETCH_VERSION);
             client.check_fetch(&request, max_bytes);
             bencher.iter(|| client.exchange(&request).len());
@@ -70,8 +70,8 @@ struct Client {
 }
 
 impl Client {
-    fn of_a_filled_broker(folder: &Path) -> Client {
-        let (node, port) = start(folder);
+    fn of_a_filled_broker(directory: &Path) -> Client {
+        let (node, port) = start(directory);
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
         stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
         stream.set_nodelay(true).expect("an option");
@@ -122,9 +122,9 @@ impl Client {
     }
 }
 
-/// Starts a node with an empty folder; gives its port.
-fn start(folder: &Path) -> (Node, u16) {
-    let mut options = Options::new(NodeId(1), folder.to_path_buf());
+/// Starts a node with an empty directory; gives its port.
+fn start(directory: &Path) -> (Node, u16) {
+    let mut options = Options::new(NodeId(1), directory.to_path_buf());
     options.bind_addr = Ipv4Addr::LOCALHOST.into();
     options.kafka_port = ports::reserve();
     options.wal_budget_bytes = 256 << 20;

@@ -33,8 +33,8 @@ pub fn bench(criterion: &mut Criterion) {
 
 /// The time that so many appends take, one after the other.
 fn on_a_shard(flush: Flush, bytes: usize, appends: u64) -> Duration {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-    let path = folder.path().to_owned();
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let path = directory.path().to_owned();
     rt::uring::run_one(move |shard| async move {
         let dir = shard.create_dir(&path).await.expect("a folder");
         let small = WalOptions::for_shards(BUDGET_BYTES, 1);

@@ -156,7 +156,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The folders whose code does not run under the seeded simulator. Tests are exempt as well.
+/// The directories whose code does not run under the seeded simulator. Tests are exempt as well.
 const NOT_SIMULATED: &[&str] = &["rt/", "perf/", "app/", "src/", "net/record-text/"];
 
 /// What the simulated crates must not name, and what they use instead.
@@ -220,15 +220,15 @@ fn root() -> PathBuf {
 
 /// The paths from the root of all files whose names end so.
 fn files(ending: &str) -> Vec<String> {
-    let (mut folders, mut found) = (vec![root()], Vec::new());
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).unwrap() {
+    let (mut directories, mut found) = (vec![root()], Vec::new());
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory).unwrap() {
             let path = entry.unwrap().path();
             let name = path.strip_prefix(root()).unwrap().display().to_string();
             if !path.is_dir() {
                 found.extend(name.ends_with(ending).then_some(name));
             } else if holds_sources(&path) {
-                folders.push(path);
+                directories.push(path);
             }
         }
     }
@@ -237,21 +237,21 @@ fn files(ending: &str) -> Vec<String> {
     found
 }
 
-/// Not what cargo builds, nor the folders that the README's commands make.
-fn holds_sources(folder: &Path) -> bool {
-    let name = folder.file_name().unwrap().to_string_lossy();
+/// Not what cargo builds, nor the directories that the README's commands make.
+fn holds_sources(directory: &Path) -> bool {
+    let name = directory.file_name().unwrap().to_string_lossy();
     let is_ignored =
-        ["data", "bucket", "certs"].iter().any(|ignored| folder == root().join(ignored));
+        ["data", "bucket", "certs"].iter().any(|ignored| directory == root().join(ignored));
     !(is_ignored
         || name == "target"
         || name == "node_modules"
         || name.starts_with('.')
-        || is_cache(folder))
+        || is_cache(directory))
 }
 
-/// Cargo leaves this mark in a target folder of any name.
-fn is_cache(folder: &Path) -> bool {
-    folder.join("CACHEDIR.TAG").exists()
+/// Cargo leaves this mark in a target directory of any name.
+fn is_cache(directory: &Path) -> bool {
+    directory.join("CACHEDIR.TAG").exists()
 }
 
 /// Every Rust file whose path from the root is `wanted`, with that path.
@@ -263,24 +263,27 @@ fn sources(wanted: impl Fn(&str) -> bool) -> Vec<(String, String)> {
 }
 
 fn is_test_file(name: &str) -> bool {
-    let in_folder = |folder: &str| {
-        name.starts_with(&format!("{folder}/")) || name.contains(&format!("/{folder}/"))
+    let in_directory = |directory: &str| {
+        name.starts_with(&format!("{directory}/")) || name.contains(&format!("/{directory}/"))
     };
-    name.ends_with("/tests.rs") || in_folder("tests") || in_folder("benches") || in_folder("fuzz")
+    name.ends_with("/tests.rs")
+        || in_directory("tests")
+        || in_directory("benches")
+        || in_directory("fuzz")
 }
 
 fn report(problems: Vec<String>) {
     assert!(problems.is_empty(), "{} problems:\n{}", problems.len(), problems.join("\n"));
 }
 
-fn manifest(folder: &str) -> toml::Table {
-    fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap().parse().unwrap()
+fn manifest(directory: &str) -> toml::Table {
+    fs::read_to_string(root().join(directory).join("Cargo.toml")).unwrap().parse().unwrap()
 }
 
 /// The packages that a crate depends on for any purpose and any target, under whatever name, each
 /// with whether it is one of ours.
-fn dependencies(folder: &str) -> Vec<(String, bool)> {
-    let (own, workspace) = (manifest(folder), manifest("."));
+fn dependencies(directory: &str) -> Vec<(String, bool)> {
+    let (own, workspace) = (manifest(directory), manifest("."));
     let targets = own.get("target").and_then(toml::Value::as_table).into_iter().flatten();
     let tables = targets.filter_map(|(_, table)| table.as_table()).chain([&own]);
     let lists = tables.flatten().filter(|(kind, _)| kind.ends_with("dependencies"));
@@ -298,25 +301,25 @@ fn dependencies_go_one_way() {
     let mut problems = Vec::new();
     // A crate that a member names by its path is a member too, without being listed as one.
     for path in files("Cargo.toml") {
-        let folder = path.strip_suffix("/Cargo.toml").unwrap_or(".");
-        let Some((_, allowed)) = EDGES.iter().find(|(listed, _)| *listed == folder) else {
-            problems.push(format!("{folder} is a crate without a place in the layers"));
+        let directory = path.strip_suffix("/Cargo.toml").unwrap_or(".");
+        let Some((_, allowed)) = EDGES.iter().find(|(listed, _)| *listed == directory) else {
+            problems.push(format!("{directory} is a crate without a place in the layers"));
             continue;
         };
-        for (package, is_ours) in dependencies(folder) {
+        for (package, is_ours) in dependencies(directory) {
             let name = package.strip_prefix("chronik-").unwrap_or(&package);
             if is_ours && !allowed.contains(&name) {
-                problems.push(format!("{folder} must not depend on {name}"));
+                problems.push(format!("{directory} must not depend on {name}"));
             }
-            if name == "glommio" && folder != "rt" {
-                problems.push(format!("{folder} must not depend on glommio: rt hides it"));
+            if name == "glommio" && directory != "rt" {
+                problems.push(format!("{directory} must not depend on glommio: rt hides it"));
             }
         }
     }
     report(problems);
 }
 
-/// The folders of `shards/src`, lowest first. Each imports from those before it and from itself.
+/// The directories of `shards/src`, lowest first. Each imports from those before it and from itself.
 const ROOMS: &[&str] = &[
     "config",
     "partition",
@@ -335,18 +338,18 @@ const ROOMS: &[&str] = &[
 ];
 
 #[test]
-fn the_folders_of_the_broker_import_downwards() {
+fn the_directories_of_the_broker_import_downwards() {
     let mut problems = Vec::new();
     for (name, source) in sources(|name| name.starts_with("shards/src/") && !is_test_file(name)) {
-        let folder = name.split('/').nth(2).unwrap();
-        let Some(place) = ROOMS.iter().position(|room| *room == folder) else {
+        let directory = name.split('/').nth(2).unwrap();
+        let Some(place) = ROOMS.iter().position(|room| *room == directory) else {
             problems.push(format!("{name} is in none of the folders {ROOMS:?}"));
             continue;
         };
         let code = shipped(&source);
         for above in &ROOMS[place + 1..] {
             for line in mentions(&code, &format!("crate::{above}")) {
-                problems.push(format!("{name}:{line}: `{above}` lies above `{folder}`"));
+                problems.push(format!("{name}:{line}: `{above}` lies above `{directory}`"));
             }
         }
     }
@@ -462,8 +465,8 @@ const STORAGE_TIMERS: &[(&str, &[&str])] = &[
 #[test]
 fn only_the_scheduler_paces_the_disks() {
     let is_storage = |name: &str| {
-        let folders = ["wal/src/", "shards/log/src/", "shards/src/shard/replicas/"];
-        folders.iter().any(|folder| name.starts_with(folder)) && !is_test_file(name)
+        let directories = ["wal/src/", "shards/log/src/", "shards/src/shard/replicas/"];
+        directories.iter().any(|directory| name.starts_with(directory)) && !is_test_file(name)
     };
     let mut problems = Vec::new();
     for (name, source) in sources(is_storage) {
@@ -508,7 +511,7 @@ fn only_the_client_and_admin_crates_build_requests() {
 /// A file that handles responses of our routes may assign to a field of its own output, but reads none by name.
 #[test]
 fn responses_of_our_routes_are_read_through_their_types() {
-    let folders = [
+    let directories = [
         "app/src/cli/cluster/",
         "app/src/cli/backup/",
         "app/src/cli/link/",
@@ -522,7 +525,7 @@ fn responses_of_our_routes_are_read_through_their_types() {
         let code = shipped(&source);
         let is_named = |path: &&str| !mentions(&code, path).is_empty();
         let has_responses = ["client::http", "::documents"].iter().any(is_named)
-            || folders.iter().any(|folder| name.starts_with(folder));
+            || directories.iter().any(|directory| name.starts_with(directory));
         if !has_responses || is_test_file(&name) {
             continue;
         }
@@ -558,7 +561,8 @@ fn the_executor_library_is_named_in_rt_only() {
 #[test]
 fn simulated_crates_touch_the_world_through_rt_only() {
     let mut problems = Vec::new();
-    let is_simulated = |name: &str| !NOT_SIMULATED.iter().any(|folder| name.starts_with(folder));
+    let is_simulated =
+        |name: &str| !NOT_SIMULATED.iter().any(|directory| name.starts_with(directory));
     for (name, source) in sources(|name| is_simulated(name) && !is_test_file(name)) {
         let code = shipped(&source);
         for (banned, instead) in BANNED {

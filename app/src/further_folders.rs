@@ -1,18 +1,18 @@
-//! Checks `more_data_dirs` before a start uses them, because a folder cannot be removed from a node again.
+//! Checks `more_data_dirs` before a start uses them, because a directory cannot be removed from a node again.
 //!
-//! Changes nothing. A folder is never created: its disk may just not be mounted.
+//! Changes nothing. A directory is never created: its disk may just not be mounted.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use wal::folders::MARK_FILE;
+use wal::directories::MARK_FILE;
 
 use crate::config::Config;
+use crate::directory::{explained, remedy};
 use crate::failure::{Exit, Failure};
-use crate::folder::{explained, remedy};
 
-/// Fails for a folder that must not be used, and returns warnings about the others.
+/// Fails for a directory that must not be used, and returns warnings about the others.
 pub(crate) fn check(config: &Config) -> Result<Vec<String>, Failure> {
     check_places(&config.broker.data_dir, &config.broker.more_data_dirs)?;
     let (all, mut warnings) = (config.data_dirs().collect::<Vec<_>>(), Vec::new());
@@ -28,7 +28,7 @@ pub(crate) fn check(config: &Config) -> Result<Vec<String>, Failure> {
                 "{path} has {free} MiB free, and needs {needed} MiB for its write-ahead logs and the reserve"
             );
             let hint = "use a larger disk, or lower wal_budget_bytes or disk_reserve_bytes";
-            return Err(Failure::new(Exit::DataFolder, message).hint(hint));
+            return Err(Failure::new(Exit::DataDirectory, message).hint(hint));
         }
         let device = |path: &Path| path.metadata().map(|it| it.dev()).ok();
         if let Some(other) = all[..place].iter().find(|other| device(other) == device(path)) {
@@ -41,7 +41,7 @@ pub(crate) fn check(config: &Config) -> Result<Vec<String>, Failure> {
     Ok(warnings)
 }
 
-/// Fails unless each further folder exists, and lies apart from all others.
+/// Fails unless each further directory exists, and lies apart from all others.
 pub(crate) fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure> {
     let mut seen = vec![(
         first,
@@ -54,7 +54,7 @@ pub(crate) fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure
         {
             let message = format!("data directory {}: {}", path.display(), explained(error, path));
             let hint = remedy(path, error.kind(), crate::host::is_systemd_service());
-            return Err(Failure::new(Exit::DataFolder, message).hint(hint));
+            return Err(Failure::new(Exit::DataDirectory, message).hint(hint));
         }
         let Some(real) = real.ok().filter(|real| real.is_dir()) else {
             let message =
@@ -62,7 +62,7 @@ pub(crate) fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure
             let hint =
                 "mount its disk; if it is new, create the directory and give it to the broker's user; if the disk has \
                  failed, name the directory in offline_data_dirs too";
-            return Err(Failure::new(Exit::DataFolder, message).hint(hint));
+            return Err(Failure::new(Exit::DataDirectory, message).hint(hint));
         };
         for (other, other_real) in &seen {
             let relation = match crate::config::data_dir::is_same(other, path) {

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cloud::Backend;
-use wal::folders::MARK_FILE;
+use wal::directories::MARK_FILE;
 use wal::layout::{Layout, LAYOUT_FILE};
 use wal::offline::REPLACE_FILE;
 
@@ -94,7 +94,7 @@ fn absent(config: &Config) -> Vec<&Path> {
     }
     let layout = std::fs::read(first.join(LAYOUT_FILE)).ok().and_then(|it| Layout::parse(&it).ok());
     let offline = offline_dirs::offline_count(config).max(config.broker.offline_data_dirs.len());
-    let needed = layout.map_or(0, |it| usize::from(it.folders)).saturating_sub(1 + offline);
+    let needed = layout.map_or(0, |it| usize::from(it.directories)).saturating_sub(1 + offline);
     let empty = Vec::from_iter(more.iter().map(|it| it.as_path()).filter(|it| lacks_data(it)));
     // While the node has all that it last ran with, the others are new or offline.
     let lacks_one = more.len() - empty.len() < needed;

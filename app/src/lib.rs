@@ -8,8 +8,8 @@ mod audit_log;
 mod cli;
 mod closed_output;
 mod config;
+mod directory;
 mod failure;
-mod folder;
 mod further_folders;
 mod host;
 mod input;
@@ -84,7 +84,7 @@ fn abort_on_panic() {
             offline_dirs::restart_if_dispensable(text, message);
             let stop =
                 "the broker stops at once, so that it acknowledges nothing that the disk lacks";
-            let failure = Failure::new(Exit::DataFolder, message).detail(stop).hint(hint);
+            let failure = Failure::new(Exit::DataDirectory, message).detail(stop).hint(hint);
             complain(&failure.to_string());
         } else if let Some(failure) = host::causes::explain_panic(text) {
             complain(&failure.to_string());

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{mpsc, OnceLock};
 
-use wal::folders::MARK_FILE;
-use wal::offline::{OFFLINE_FOLDER, REPLACE_FILE};
+use wal::directories::MARK_FILE;
+use wal::offline::{OFFLINE_DIRECTORY, REPLACE_FILE};
 
 use crate::config::Config;
 use crate::failure::{Exit, Failure};
@@ -56,7 +56,7 @@ pub(crate) fn is_degraded(config: &Config) -> bool {
 /// The number of those directories.
 pub(crate) fn offline_count(config: &Config) -> usize {
     let substitutes =
-        fs::read_dir(config.broker.data_dir.join(OFFLINE_FOLDER)).into_iter().flatten();
+        fs::read_dir(config.broker.data_dir.join(OFFLINE_DIRECTORY)).into_iter().flatten();
     substitutes.flatten().filter(|entry| entry.path().is_dir()).count()
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn leave_out_unusable(config: &mut Config, how: Probe) {
     for (path, error) in probed {
         let error =
             error.filter(|it| has_failed(&path) || is_obstacle(it, is_degraded, were_all_offline));
-        let reason = error.map(|error| crate::folder::explained(&error, &path.join(MARK_FILE)));
+        let reason = error.map(|error| crate::directory::explained(&error, &path.join(MARK_FILE)));
         match reason {
             Some(reason) => {
                 tracing::error!("the data directory {} is offline: {reason}", path.display());

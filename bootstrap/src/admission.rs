@@ -2,7 +2,7 @@
 //! it. From then on its node id belongs to its UUID, and it has a replica id of `__meta` that no other replica
 //! ever had; only then may that replica exist.
 //!
-//! So a node that has lost its data folder is never taken for the one that it was: the replica that has
+//! So a node that has lost its data directory is never taken for the one that it was: the replica that has
 //! voted and acknowledged entries is gone, and the new one would not know of them. It can only ask for that
 //! member to be given up (`shards::replacement`).
 

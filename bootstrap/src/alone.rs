@@ -1,6 +1,6 @@
 //! A forced founding: one node goes on alone with what it has, after the others are lost for good.
 //!
-//! For a stopped node, whose data folder the caller has locked. The caller also has to make sure that no other
+//! For a stopped node, whose data directory the caller has locked. The caller also has to make sure that no other
 //! node runs, and that an operator wants this.
 
 use founding::Address;
@@ -9,7 +9,7 @@ use shards::config::PeerOptions;
 use shards::metadata::NodeId;
 use shards::repair::{RepairError, Site, Survey};
 use thiserror::Error;
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::WalOptions;
 
 use crate::formation::{self, FormationError};
@@ -29,7 +29,7 @@ pub enum AloneError {
     #[error(transparent)]
     Repair(#[from] RepairError),
     #[error("data directory: {0}")]
-    Folder(#[from] std::io::Error),
+    Directory(#[from] std::io::Error),
 }
 
 /// What a forced founding would work on.
@@ -40,12 +40,12 @@ pub struct Remains {
 }
 
 impl Remains {
-    /// Reads the folder of a stopped node, and changes nothing.
-    pub async fn read(shard: &Shard, folders: &Folders) -> Result<Remains, AloneError> {
-        let data = folders.first();
+    /// Reads the directory of a stopped node, and changes nothing.
+    pub async fn read(shard: &Shard, directories: &Directories) -> Result<Remains, AloneError> {
+        let data = directories.first();
         let identity = Identity::load(data).await?.ok_or(AloneError::NoCluster)?;
         let stored = formation::stored(data).await?.ok_or(AloneError::NoCluster)?;
-        let site = Site::open(shard, folders.clone(), NodeId(identity.node_id)).await?;
+        let site = Site::open(shard, directories.clone(), NodeId(identity.node_id)).await?;
         let site = site.ok_or(AloneError::NoCluster)?;
         let survey = site.survey_alone()?;
         Ok(Remains { site, stored, survey })

@@ -1,14 +1,14 @@
 //! How a pod that was removed from its cluster joins again. On shard 0.
 //!
 //! Kubernetes starts it again with its old volume. The node notes its removal in the file `removed`, which names a
-//! folder. The next start moves all its data there, and renames the file to `rejoins`. While that file exists, the
+//! directory. The next start moves all its data there, and renames the file to `rejoins`. While that file exists, the
 //! node founds no cluster, and asks to stand by. Every step can be repeated, and no data is deleted.
 
 use std::io;
 
 use rt::{Dir, Shard};
-use wal::folders::{Folders, MARK_FILE};
-use wal::layout::WAL_FOLDER;
+use wal::directories::{Directories, MARK_FILE};
+use wal::layout::WAL_DIRECTORY;
 
 use crate::{copies, duplicates, formation, identity};
 
@@ -24,19 +24,19 @@ const DATA: [&str; 13] = [
     identity::FILE,
     formation::FILE,
     "layout",
-    WAL_FOLDER,
-    wal::offline::OFFLINE_FOLDER,
-    shards::shard::controller::FOLDER,
-    shards::storage::FOLDER,
-    shards::repair::ASIDE_FOLDER,
+    WAL_DIRECTORY,
+    wal::offline::OFFLINE_DIRECTORY,
+    shards::shard::controller::DIRECTORY,
+    shards::storage::DIRECTORY,
+    shards::repair::ASIDE_DIRECTORY,
 ];
 
 pub(crate) async fn note_removal(shard: &Shard, data: &Dir) -> io::Result<()> {
-    let folder = format!("{REMOVED}-{}", identity::random_uuid(shard));
-    data.replace(REMOVED, folder.as_bytes()).await
+    let directory = format!("{REMOVED}-{}", identity::random_uuid(shard));
+    data.replace(REMOVED, directory.as_bytes()).await
 }
 
-/// Sets the data aside if the node was removed, also that in the further data folders.
+/// Sets the data aside if the node was removed, also that in the further data directories.
 pub(crate) async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     set_aside_returned(data, more).await?;
     if !data.exists(REMOVED).await? {
@@ -45,10 +45,10 @@ pub(crate) async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     let name = String::from_utf8_lossy(&data.read(REMOVED).await?).into_owned();
     let (mut own, mut places) = (Vec::new(), Vec::new());
     for further in more {
-        let is_own = Folders::belongs_to(further, data).await;
+        let is_own = Directories::belongs_to(further, data).await;
         own.extend(is_own.map_err(|error| io::Error::other(error.to_string()))?.then_some(further));
     }
-    // The mark and the layout tell whose a folder is, so they go last.
+    // The mark and the layout tell whose a directory is, so they go last.
     for data in own.into_iter().chain([data]) {
         places.push(move_data(data, &name).await?);
     }
@@ -66,7 +66,7 @@ pub(crate) async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
 async fn set_aside_returned(data: &Dir, more: &[Dir]) -> io::Result<()> {
     for further in more {
         // An operator may have copied the old data back. Then it is in use.
-        if !matches!(Folders::belongs_to(further, data).await, Ok(false)) {
+        if !matches!(Directories::belongs_to(further, data).await, Ok(false)) {
             continue;
         }
         for entry in data.list().await? {
@@ -74,7 +74,7 @@ async fn set_aside_returned(data: &Dir, more: &[Dir]) -> io::Result<()> {
                 continue;
             }
             let removed = data.open_subdir(&entry.name).await?;
-            if matches!(Folders::belongs_to(further, &removed).await, Ok(true)) {
+            if matches!(Directories::belongs_to(further, &removed).await, Ok(true)) {
                 let place = move_data(further, &entry.name).await?;
                 tracing::warn!(
                     "a data directory was offline when this node rejoined its cluster. Its old data is \
@@ -133,16 +133,20 @@ mod tests {
             let start = async |more: &[Dir]| {
                 set_aside(&data, more).await.unwrap();
                 let paths = Vec::from_iter(more.iter().map(|dir| PathBuf::from(dir.path())));
-                let folders = Folders::open(&shard, &data, &paths, 1 - more.len()).await.unwrap();
-                let layout = Layout::open(&shard, &folders, 1).await.unwrap();
+                let directories =
+                    Directories::open(&shard, &data, &paths, 1 - more.len()).await.unwrap();
+                let layout = Layout::open(&shard, &directories, 1).await.unwrap();
                 if !more.is_empty() {
                     let options = wal::WalOptions::for_shards(64 << 20, 1);
-                    layout.change(&shard, &folders, 1, options, |_| rt::ShardId(0)).await.unwrap();
+                    layout
+                        .change(&shard, &directories, 1, options, |_| rt::ShardId(0))
+                        .await
+                        .unwrap();
                 }
                 layout.node
             };
             let old = start(&more).await;
-            more[0].make_subdir(shards::storage::FOLDER).await.unwrap();
+            more[0].make_subdir(shards::storage::DIRECTORY).await.unwrap();
             note_removal(&shard, &data).await.unwrap();
             let new = start(&[]).await;
             assert_ne!(new, old);
@@ -150,7 +154,7 @@ mod tests {
             let mut left = more[0].list().await.unwrap();
             left.retain(|entry| entry.name.starts_with(REMOVED));
             let aside = more[0].open_subdir(&left[0].name).await.unwrap();
-            assert!(aside.exists(shards::storage::FOLDER).await.unwrap(), "{left:?}");
+            assert!(aside.exists(shards::storage::DIRECTORY).await.unwrap(), "{left:?}");
         });
     }
 }

@@ -1,8 +1,8 @@
-//! Keeps a copy of a member's data folder, such as a cloned machine, from taking the member's place. On shard 0.
+//! Keeps a copy of a member's data directory, such as a cloned machine, from taking the member's place. On shard 0.
 //!
 //! Before a member takes part in its cluster, it looks for another process with its identity: at the address that it
-//! advertises, and at the one with which the folder last served clients. The other members reject a copy too
-//! (`replication`). A copy is outdated as soon as the original writes, so its folder is marked and never starts again.
+//! advertises, and at the one with which the directory last served clients. The other members reject a copy too
+//! (`replication`). A copy is outdated as soon as the original writes, so its directory is marked and never starts again.
 //! A node that has moved finds nobody at its former address, and starts as usual.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use wal::NodeId;
 
 use crate::formation::FormationError;
 
-/// Contains the Raft address with which this folder last served clients.
+/// Contains the Raft address with which this directory last served clients.
 pub(crate) const ADDRESS_FILE: &str = "address";
 /// Marks a copy, and says how it was recognised.
 pub(crate) const COPY_FILE: &str = "copy";
@@ -35,7 +35,7 @@ impl CopyGuard {
         CopyGuard { shard: shard.clone(), data: data.clone(), node, address }
     }
 
-    /// Fails if the folder is a copy. `patience` limits the wait for each address.
+    /// Fails if the directory is a copy. `patience` limits the wait for each address.
     pub(crate) async fn check(
         &self,
         network: &Network,

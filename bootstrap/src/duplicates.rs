@@ -1,7 +1,7 @@
 //! Keeps a new node that has the id of a running member from replacing that member later. On shard 0.
 //!
-//! A member that reboots looks like one that has lost its disk. So the applicant notes in its data folder that it was
-//! rejected, and then never asks to replace anybody. A container may get a new folder at each start, so the members
+//! A member that reboots looks like one that has lost its disk. So the applicant notes in its data directory that it was
+//! rejected, and then never asks to replace anybody. A container may get a new directory at each start, so the members
 //! that reject it also note its address. `cluster remove --replace` overrides both.
 
 use std::cell::RefCell;

@@ -38,7 +38,7 @@ use crate::replaced_founders::ReplacedFounders;
 use crate::signs::Signs;
 use crate::{findings, growth};
 
-/// Name of the file within the data folder that holds what the node has promised.
+/// Name of the file within the data directory that holds what the node has promised.
 pub(crate) const FILE: &str = "founding";
 /// For how long an answer is waited for.
 const ASK_LIMIT: Duration = Duration::from_secs(2);
@@ -626,7 +626,7 @@ impl Driver {
         }
     }
 
-    /// Members say no hello any more. One that is not reached may have moved, or have lost its data folder and with it
+    /// Members say no hello any more. One that is not reached may have moved, or have lost its data directory and with it
     /// the addresses of the others.
     fn look_for_members(&mut self, machine: &Founding) {
         let Some(broker) = &self.broker else { return };

@@ -27,8 +27,8 @@ pub(crate) fn is_wanted(cluster: &ClusterOptions) -> bool {
     cluster.discovery.is_none() && (cluster.bootstrap == Bootstrap::Alone || is_founder)
 }
 
-/// Refuses the folder of a member that has only lost the file `founding`.
-pub(crate) async fn check_folder(
+/// Refuses the directory of a member that has only lost the file `founding`.
+pub(crate) async fn check_directory(
     shard: &Shard,
     data: &Dir,
     layout: &Layout,
@@ -47,7 +47,7 @@ pub(crate) async fn check_folder(
     }
 }
 
-/// Makes the folder that of a member, unless a node of another cluster answers or calls. `network` presents this
+/// Makes the directory that of a member, unless a node of another cluster answers or calls. `network` presents this
 /// node as a member already.
 pub(crate) async fn begin(
     (shard, data, network): (&Shard, &Dir, &Network),

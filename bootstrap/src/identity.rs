@@ -1,4 +1,4 @@
-//! The identity of this node: a small file in the data folder, durable before anything else is
+//! The identity of this node: a small file in the data directory, durable before anything else is
 //! written.
 //!
 //! `node` is text, so that an operator can read it:
@@ -13,7 +13,7 @@
 //! format_level = 1              only from level 1 on
 //! crc32c = 9d3a0b17             of everything above this line
 //! ```
-//! With a format level the first line is `chronik-node 2`, so that release 26be897 refuses the folder.
+//! With a format level the first line is `chronik-node 2`, so that release 26be897 refuses the directory.
 
 use std::io;
 
@@ -21,12 +21,12 @@ use rt::{Dir, Shard};
 use shards::metadata::FORMAT_LEVEL;
 use thiserror::Error;
 use uuid::Uuid;
-use wal::layout::WAL_FOLDER;
+use wal::layout::WAL_DIRECTORY;
 use wal::ReplicaId;
 
 use crate::formation;
 
-/// Name of the file within the data folder.
+/// Name of the file within the data directory.
 pub const FILE: &str = "node";
 const FIRST_LINE: &str = "chronik-node 1";
 const FIRST_LINE_WITH_LEVEL: &str = "chronik-node 2";
@@ -48,7 +48,7 @@ pub struct Identity {
     pub format_level: u16,
 }
 
-/// Why the data folder cannot be used by this node.
+/// Why the data directory cannot be used by this node.
 #[derive(Debug, Error)]
 pub enum IdentityError {
     #[error("{0}")]
@@ -81,8 +81,8 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// Reads the identity in the folder, or creates a new one and makes it durable. `node_uuid` is
-    /// that of the folder's layout.
+    /// Reads the identity in the directory, or creates a new one and makes it durable. `node_uuid` is
+    /// that of the directory's layout.
     pub async fn load_or_create(
         shard: &Shard,
         data: &Dir,
@@ -128,7 +128,7 @@ impl Identity {
         Ok(Some(identity))
     }
 
-    /// The identity that the folder holds, if it has one.
+    /// The identity that the directory holds, if it has one.
     pub async fn load(data: &Dir) -> Result<Option<Identity>, IdentityError> {
         match data.exists(FILE).await? {
             true => Identity::parse(&data.read(FILE).await?).map(Some),
@@ -207,7 +207,7 @@ impl Identity {
 /// Whether the directory has anything that a node writes only after its identity. A new node would
 /// delete the segments, because its metadata lacks their topics.
 async fn has_logs(data: &Dir) -> io::Result<bool> {
-    for name in [WAL_FOLDER, shards::storage::FOLDER, shards::shard::controller::FOLDER] {
+    for name in [WAL_DIRECTORY, shards::storage::DIRECTORY, shards::shard::controller::DIRECTORY] {
         if data.exists(name).await? {
             return Ok(true);
         }
@@ -289,7 +289,7 @@ mod tests {
     fn logs_without_an_identity_are_nobodys() {
         rt::sim::run(8, |shard| async move {
             let data = shard.create_dir("/data").await.unwrap();
-            data.create_subdir(WAL_FOLDER).await.unwrap();
+            data.create_subdir(WAL_DIRECTORY).await.unwrap();
             let made = Identity::load_or_create(&shard, &data, 1, Uuid::nil()).await;
             assert!(matches!(made.unwrap_err(), IdentityError::Missing));
             assert!(!data.exists(FILE).await.unwrap());

@@ -1,7 +1,7 @@
 //! The format level at the start of a node: a new cluster gets the highest one, and the file `node` follows
 //! the metadata.
 //!
-//! That file is read before anything else. So a release that is too old refuses the folder before it changes
+//! That file is read before anything else. So a release that is too old refuses the directory before it changes
 //! it, and a node refuses such releases before it has read its metadata. On shard 0.
 
 use std::time::Duration;

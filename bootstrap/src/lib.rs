@@ -1,4 +1,4 @@
-//! Starts a node: from a data folder, new or existing, to a broker that accepts clients.
+//! Starts a node: from a data directory, new or existing, to a broker that accepts clients.
 //!
 //! Runs on every shard. Shard 0 reads or creates the node's identity and the layout of its logs,
 //! and sends them to the others. Then each shard starts its part of the broker, shard 0 founds the
@@ -57,7 +57,7 @@ use shards::{lifecycle, Broker};
 use thiserror::Error;
 use uuid::Uuid;
 use wal::ages::Ages;
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::layout::{Layout, LayoutError};
 use wal::{offline, shard_of, Damage, Flush, Owner, Recovered, ReplayProgress, Wal, WalError};
 
@@ -86,18 +86,18 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Debug, Error)]
 pub enum StartError {
     #[error("data directory: {0}")]
-    Folder(#[from] io::Error),
+    Directory(#[from] io::Error),
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error("write-ahead log: {0}")]
     Wal(#[from] WalError),
-    #[error("{what}{0}", what = if matches!(.0, LayoutError::Folder(_)) { "" } else { "write-ahead log: " })]
+    #[error("{what}{0}", what = if matches!(.0, LayoutError::Directory(_)) { "" } else { "write-ahead log: " })]
     Layout(#[from] LayoutError),
     #[error(
         "more_data_dirs needs format level {SCALING_LEVEL}, because earlier releases cannot read such a node: start \
          without it, run `chronik-server cluster upgrade`, and set it again"
     )]
-    FoldersNeedLevel,
+    DirectoriesNeedLevel,
     #[error(transparent)]
     Migration(#[from] MigrationError),
     #[error(transparent)]
@@ -122,7 +122,7 @@ impl StartError {
     /// Whether the reason is that the disk has no space for the files that a start must write.
     pub fn is_no_space(&self) -> bool {
         match self {
-            StartError::Folder(error) | StartError::Identity(IdentityError::Io(error)) => {
+            StartError::Directory(error) | StartError::Identity(IdentityError::Io(error)) => {
                 matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
             }
             StartError::Layout(LayoutError::Disk(error)) => error.is_no_space(),
@@ -178,8 +178,8 @@ impl OnWaiting {
 struct Prepared {
     identity: Identity,
     layout: Layout,
-    /// The data folders, by their numbers in the layout.
-    folders: Vec<PathBuf>,
+    /// The data directories, by their numbers in the layout.
+    directories: Vec<PathBuf>,
     /// Why a replica that the logs lack may have existed all the same.
     lost: Option<Damage>,
     flush: Flush,
@@ -312,12 +312,12 @@ async fn prepare(
         aside::set_aside(data, &more).await?;
     }
     let offline = options.offline_data_dirs.len();
-    let folders = Folders::open(shard, data, &options.more_data_dirs, offline).await?;
-    let layout = Layout::open(shard, &folders, shard.count()).await?;
+    let directories = Directories::open(shard, data, &options.more_data_dirs, offline).await?;
+    let layout = Layout::open(shard, &directories, shard.count()).await?;
     let node_uuid = Uuid::from_bytes(layout.node);
     let node_id = options.settings.node().0;
     let identity = Identity::load_or_create(shard, data, node_id, node_uuid).await?;
-    let adds_folders = validation::check_layout(&identity, &layout, &folders).await?;
+    let adds_directories = validation::check_layout(&identity, &layout, &directories).await?;
     let (flush, cost) = match options.wal_flush {
         FlushMode::Dsync => (Flush::Dsync, "as configured".to_owned()),
         FlushMode::Fdatasync => (Flush::Fdatasync, "as configured".to_owned()),
@@ -327,38 +327,41 @@ async fn prepare(
         }
     };
     let layout = migrate(shard, data, options, &identity, layout, flush).await?;
-    shards::shard::set_aside_superseded(&folders).await?;
-    let adds_folders = adds_folders || folders.has_successors();
-    let layout = if layout.shards == shard.count() && !adds_folders {
+    shards::shard::set_aside_superseded(&directories).await?;
+    let adds_directories = adds_directories || directories.has_successors();
+    let layout = if layout.shards == shard.count() && !adds_directories {
         layout
     } else {
         let (was, is) = (layout.shards, shard.count());
         if was != is {
             tracing::info!("the number of shards changes from {was} to {is}; the logs are moved");
         }
-        if adds_folders {
-            let count = folders.next().online().len();
+        if adds_directories {
+            let count = directories.next().online().len();
             tracing::info!("the logs are distributed over {count} data directories");
         }
         let wal_options = options.wal_options(is, flush);
         let place = move |owner: Owner| shard_of(owner.group, is);
-        layout.change(shard, &folders, is, wal_options, place).await?
+        layout.change(shard, &directories, is, wal_options, place).await?
     };
-    let folders = folders.next();
+    let directories = directories.next();
     for id in 0..shard.count() {
-        // Created here, one after the other, because the shards would create their parent folder at
+        // Created here, one after the other, because the shards would create their parent directory at
         // the same time.
-        layout.wal_dir_in(&folders, ShardId(id)).await?;
+        layout.wal_dir_in(&directories, ShardId(id)).await?;
     }
-    Ages::of(folders.online()).raise().await;
+    Ages::of(directories.online()).raise().await;
     let lost = offline::is_unsettled(data).await?.then_some(Damage::DirectoryOffline);
-    let folders = folders.all().iter().map(|data| data.path().to_owned()).collect();
+    let directories = directories.all().iter().map(|data| data.path().to_owned()).collect();
     let remembered = retention::remember(data, &options.settings, identity.format_level).await?;
     let told = Vec::new();
-    Ok((Prepared { identity, layout, folders, lost, flush, cluster: None, told, remembered }, cost))
+    Ok((
+        Prepared { identity, layout, directories, lost, flush, cluster: None, told, remembered },
+        cost,
+    ))
 }
 
-/// Brings the folder of an earlier release to today's formats.
+/// Brings the directory of an earlier release to today's formats.
 async fn migrate(
     shard: &Shard,
     data: &Dir,
@@ -367,7 +370,7 @@ async fn migrate(
     layout: Layout,
     flush: Flush,
 ) -> Result<Layout, StartError> {
-    // A start that is refused anyway leaves the folder to the old release.
+    // A start that is refused anyway leaves the directory to the old release.
     let is_refused = options.cluster.as_ref().is_some_and(|cluster| !growth::is_wanted(cluster));
     if is_refused && identity.founded && needs_migration(data, &layout).await? {
         return Err(FormationError::Alone.into());
@@ -389,11 +392,11 @@ async fn start_shard(
     membership: Option<Membership>,
 ) -> Result<Broker, StartError> {
     let layout = &prepared.layout;
-    let with_log = shard.open_dir(&prepared.folders[layout.folder_of(shard.id())]).await?;
-    let folder = layout.wal_dir(&with_log, shard.id()).await?;
+    let with_log = shard.open_dir(&prepared.directories[layout.directory_of(shard.id())]).await?;
+    let directory = layout.wal_dir(&with_log, shard.id()).await?;
     let wal_options = options.wal_options(shard.count(), prepared.flush);
     let (wal, recovered) =
-        Wal::open(shard, folder, wal_options, layout.identity(shard.id())).await?;
+        Wal::open(shard, directory, wal_options, layout.identity(shard.id())).await?;
     report(shard, &recovered);
     let start = lifecycle::Start {
         shard: shard.clone(),

@@ -46,7 +46,7 @@ pub(crate) async fn join(
     validation::check_membership(options, Some(&prepared.identity), known)?;
     let Some(cluster) = &options.cluster else { return Ok(None) };
     if prepared.identity.founded && known.is_none() {
-        growth::check_folder(shard, data, &prepared.layout).await?;
+        growth::check_directory(shard, data, &prepared.layout).await?;
     }
     let node = NodeId(prepared.identity.node_id);
     let own = own_peer(options).expect("it is in the list");

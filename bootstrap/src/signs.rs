@@ -1,6 +1,6 @@
 //! Signs of a cluster that the founding protocol does not see. They keep an empty node from founding another one.
 //!
-//! A node that has lost its data folder looks like a new one, and so do all founding members if they lose theirs
+//! A node that has lost its data directory looks like a new one, and so do all founding members if they lose theirs
 //! together. But the other members of their cluster still call them, and refuse their questions. Pure.
 
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ impl Signs {
         self.note(format!("node {member} belongs to a cluster that knows this node"), now);
     }
 
-    /// A member knows this node's id with another data folder, or demands a newer release.
+    /// A member knows this node's id with another data directory, or demands a newer release.
     pub(crate) fn refused(&mut self, now: Instant) {
         self.note("a member of a cluster refuses this node".to_owned(), now);
     }

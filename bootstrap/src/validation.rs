@@ -11,8 +11,8 @@ use rt::{Dir, Shard};
 use shards::config::Options;
 use shards::metadata::SCALING_LEVEL;
 use uuid::Uuid;
-use wal::folders::{FolderError, Folders, MARK_FILE, TOPICS_FOLDER};
-use wal::layout::{Layout, LayoutError, LAYOUT_FILE, WAL_FOLDER};
+use wal::directories::{Directories, DirectoryError, MARK_FILE, TOPICS_DIRECTORY};
+use wal::layout::{Layout, LayoutError, LAYOUT_FILE, WAL_DIRECTORY};
 use wal::offline::REPLACE_FILE;
 
 use crate::aside::REMOVED;
@@ -31,8 +31,10 @@ pub async fn check_data_dirs(shard: &Shard, options: &Options) -> Result<bool, S
     if options.cluster.is_some() && data.exists(REMOVED).await? {
         return Ok(false);
     }
-    let folders = match Folders::find(shard, &data, &options.more_data_dirs).await {
-        Err(LayoutError::Folder(error)) if is_resolved(shard, &data, options, &error).await? => {
+    let directories = match Directories::find(shard, &data, &options.more_data_dirs).await {
+        Err(LayoutError::Directory(error))
+            if is_resolved(shard, &data, options, &error).await? =>
+        {
             None
         }
         found => Some(found?),
@@ -40,8 +42,8 @@ pub async fn check_data_dirs(shard: &Shard, options: &Options) -> Result<bool, S
     let (layout, node) = (Layout::load(&data).await?, options.settings.node());
     let uuid = layout.map_or(Uuid::nil(), |it| Uuid::from_bytes(it.node));
     let identity = Identity::load_for(&data, node.0, uuid).await?;
-    if let (Some(identity), Some(layout), Some(folders)) = (&identity, &layout, &folders) {
-        check_layout(identity, layout, folders).await?;
+    if let (Some(identity), Some(layout), Some(directories)) = (&identity, &layout, &directories) {
+        check_layout(identity, layout, directories).await?;
     }
     let stored = formation::stored(&data).await?;
     let known = stored.as_ref().and_then(Stored::cluster);
@@ -57,9 +59,9 @@ pub async fn check_data_dirs(shard: &Shard, options: &Options) -> Result<bool, S
 async fn check_new(shard: &Shard, options: &Options) -> Result<(), StartError> {
     for path in &options.more_data_dirs {
         let further = shard.open_dir(path).await?;
-        for name in [MARK_FILE, LAYOUT_FILE, WAL_FOLDER, TOPICS_FOLDER] {
+        for name in [MARK_FILE, LAYOUT_FILE, WAL_DIRECTORY, TOPICS_DIRECTORY] {
             if further.exists(name).await? {
-                return Err(LayoutError::from(FolderError::Foreign(path.clone())).into());
+                return Err(LayoutError::from(DirectoryError::Foreign(path.clone())).into());
             }
         }
     }
@@ -71,24 +73,24 @@ async fn is_resolved(
     shard: &Shard,
     data: &Dir,
     options: &Options,
-    error: &FolderError,
+    error: &DirectoryError,
 ) -> Result<bool, StartError> {
     match error {
-        FolderError::Offline | FolderError::Missing { .. } => {
+        DirectoryError::Offline | DirectoryError::Missing { .. } => {
             let mut explained = 1 + options.offline_data_dirs.len();
             for path in &options.more_data_dirs {
                 let further = shard.open_dir(path).await?;
-                let is_own = Folders::belongs_to(&further, data).await?;
+                let is_own = Directories::belongs_to(&further, data).await?;
                 explained += usize::from(is_own || further.exists(REPLACE_FILE).await?);
             }
-            Ok(Layout::load(data).await?.is_some_and(|it| explained >= usize::from(it.folders)))
+            Ok(Layout::load(data).await?.is_some_and(|it| explained >= usize::from(it.directories)))
         }
-        FolderError::Foreign(path) if options.cluster.is_some() => {
+        DirectoryError::Foreign(path) if options.cluster.is_some() => {
             let further = shard.open_dir(path).await?;
             for entry in data.list().await? {
                 if entry.is_dir && entry.name.starts_with(REMOVED) {
                     let removed = data.open_subdir(&entry.name).await?;
-                    if matches!(Folders::belongs_to(&further, &removed).await, Ok(true)) {
+                    if matches!(Directories::belongs_to(&further, &removed).await, Ok(true)) {
                         return Ok(true);
                     }
                 }
@@ -103,16 +105,16 @@ async fn is_resolved(
 pub(crate) async fn check_layout(
     identity: &Identity,
     layout: &Layout,
-    folders: &Folders,
+    directories: &Directories,
 ) -> Result<bool, StartError> {
     if identity.founded {
-        layout.require_logs(folders).await?;
+        layout.require_logs(directories).await?;
     }
-    let adds_folders = folders.all().len() > usize::from(layout.folders);
-    if adds_folders && identity.founded && identity.format_level < SCALING_LEVEL {
-        return Err(StartError::FoldersNeedLevel);
+    let adds_directories = directories.all().len() > usize::from(layout.directories);
+    if adds_directories && identity.founded && identity.format_level < SCALING_LEVEL {
+        return Err(StartError::DirectoriesNeedLevel);
     }
-    Ok(adds_folders)
+    Ok(adds_directories)
 }
 
 /// Rejects cluster settings that contradict the directory, which is that of a member of `known`.

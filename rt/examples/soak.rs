@@ -17,15 +17,15 @@ fn main() {
     let mut number = |default| arguments.next().map_or(Some(default), |text| text.parse().ok());
     let seconds = number(10).expect("seconds");
     let shards = number(4).expect("shards") as u16;
-    let folder = PathBuf::from(arguments.next().unwrap_or_else(|| "soak.data".to_owned()));
+    let directory = PathBuf::from(arguments.next().unwrap_or_else(|| "soak.data".to_owned()));
     let options = Options { shards: Some(shards), cpus: None };
-    let path = folder.clone();
+    let path = directory.clone();
     let running = launch(options, move |shard| {
         let path = path.join(shard.id().to_string());
         async move { soak(&shard, path, Duration::from_secs(seconds)).await }
     });
     running.and_then(|running| running.join()).expect("shards");
-    std::fs::remove_dir_all(folder).expect("its own folder");
+    std::fs::remove_dir_all(directory).expect("its own folder");
 }
 
 /// The time when a task last ran, and its longest pause.

@@ -475,7 +475,7 @@ impl File {
         on_file!(self, "size", file => file.size())
     }
 
-    /// Whether a folder still has a name for this file. Without one, its space is freed when it is
+    /// Whether a directory still has a name for this file. Without one, its space is freed when it is
     /// closed.
     pub async fn is_named(&self) -> io::Result<bool> {
         let _pending = self.pending.begin(&self.path, Access::Read);

@@ -59,17 +59,17 @@ pub trait Objects: Debug + Send + Sync {
     /// Reads a range that is not empty. The result is shorter if the object ends before the range does.
     fn read(&self, shard: &Shard, key: &str, range: Range<u64>) -> ObjectRequest<Bytes>;
 
-    /// The names in a folder that come after `after`, in any order.
-    fn list(&self, shard: &Shard, folder: &str, after: &str) -> ObjectRequest<Vec<String>>;
+    /// The names in a directory that come after `after`, in any order.
+    fn list(&self, shard: &Shard, directory: &str, after: &str) -> ObjectRequest<Vec<String>>;
 
     /// The first of those names, and whether there may be more. If so, these are the lowest ones, and at least one.
     fn list_some(
         &self,
         shard: &Shard,
-        folder: &str,
+        directory: &str,
         after: &str,
     ) -> ObjectRequest<(Vec<String>, bool)> {
-        let all = self.list(shard, folder, after);
+        let all = self.list(shard, directory, after);
         Box::pin(async move { Ok((all.await?, false)) })
     }
 
@@ -78,11 +78,11 @@ pub trait Objects: Debug + Send + Sync {
     fn list_page(
         &self,
         shard: &Shard,
-        folder: &str,
+        directory: &str,
         after: &str,
         token: Option<&str>,
     ) -> ObjectRequest<(Vec<String>, Option<String>)> {
-        let some = self.list_some(shard, folder, token.unwrap_or(after));
+        let some = self.list_some(shard, directory, token.unwrap_or(after));
         Box::pin(async move {
             let (names, has_more) = some.await?;
             let token = names.iter().max().filter(|_| has_more).cloned();

@@ -22,8 +22,8 @@ fn an_unknown_option_is_an_error_that_names_the_nearest() {
     let said = String::from_utf8_lossy(&flag.stderr);
     assert_eq!(flag.status.code(), Some(2), "{said}");
     assert!(said.contains("--kafka-port"), "{said}");
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("chronik.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("chronik.toml");
     std::fs::write(&file, "[cluster]\nnode_id = 2\nkafka_prot = 9092\n").unwrap();
     for command in [["config", "check"].as_slice(), &["standalone"]] {
         let ended = output(chronik().args(command).arg("--config").arg(&file));
@@ -37,8 +37,8 @@ fn an_unknown_option_is_an_error_that_names_the_nearest() {
 #[test]
 fn the_reference_is_a_file_that_is_valid() {
     let reference = run(&["config", "reference"]);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("chronik.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("chronik.toml");
     std::fs::write(&file, &reference.stdout).unwrap();
     let check = output(chronik().args(["config", "check", "--config"]).arg(&file));
     assert!(check.status.success(), "{}", String::from_utf8_lossy(&check.stderr));

@@ -40,9 +40,9 @@ fn start(reserve: &str) -> Broker {
     broker
 }
 
-/// Bytes of the files below a folder; they come and go meanwhile.
-fn size(folder: &Path) -> u64 {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// Bytes of the files below a directory; they come and go meanwhile.
+fn size(directory: &Path) -> u64 {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let size = |entry: fs::DirEntry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => size(&entry.path()),
         Ok(metadata) => metadata.len(),

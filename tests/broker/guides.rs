@@ -98,7 +98,7 @@ fn nodes_without_ids_found_and_join_through_the_gossip_port() {
     let cluster = cluster_of(&nodes[0], 1);
     (1..).zip(&nodes).for_each(|(id, node)| assert_eq!(cluster_of(node, id), cluster));
     nodes[0].wait_for_line("Bootstrapped __meta partition with cluster [1, 2, 3]");
-    // The data folder keeps the id of a node that moves.
+    // The data directory keeps the id of a node that moves.
     nodes[3].kill();
     let logged = nodes[3].log().len();
     nodes[3].move_to(hosts.machine(9));

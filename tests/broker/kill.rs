@@ -52,7 +52,7 @@ fn idempotent_producers_and_a_group_go_through_kills() {
         broker.assert_alive();
         broker.kill();
         if round % 4 == 0 {
-            // From before it has opened its folder until soon after it serves.
+            // From before it has opened its directory until soon after it serves.
             match broker.kill_on_its_way(Duration::from_millis(7 * (round / 4 % 25))) {
                 true => late += 1,
                 false => early += 1,

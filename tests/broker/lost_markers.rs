@@ -278,7 +278,7 @@ fn a_forced_bootstrap_commits_no_aborted_record() {
     cluster.wait_until_in_sync("__transaction_state");
     let request = requests::metadata(&[TOPIC]);
     let id = Wire::connect(cluster.port(3)).request(12, &request).cluster_id.unwrap();
-    let typed = cluster.folder().join("typed");
+    let typed = cluster.directory().join("typed");
     fs::write(&typed, id.as_str()).unwrap();
     assert!(cluster.node(3).terminate().success());
     application.end(false).unwrap();

@@ -1,7 +1,7 @@
 //! Black-box tests: the real binary, real clients, raw sockets.
 //!
 //! One crate for all of them, so that librdkafka is linked once. Each test starts its own broker on
-//! a free port with a folder of its own; nothing is shared, and everything is bounded in time.
+//! a free port with a directory of its own; nothing is shared, and everything is bounded in time.
 
 #![allow(unreachable_pub, reason = "a test program exports nothing")]
 
@@ -16,8 +16,8 @@ mod compressed_batches;
 mod console;
 mod cordons;
 mod costs;
+mod directories;
 mod disks;
-mod folders;
 mod guards;
 mod guides;
 mod hostile;

@@ -1,9 +1,9 @@
 //! The real binary on a simulated block device (`support/device.rs`): lost power, writes that are in
-//! flight when their process dies, and bad sectors. Also checks which folders are synced, since
+//! flight when their process dies, and bad sectors. Also checks which directories are synced, since
 //! today's file systems hide a missing sync.
 //!
-//! `tests/disks.sh` runs these tests as root and names the folder for the devices in
-//! `CHRONIK_TEST_FOLDER`.
+//! `tests/disks.sh` runs these tests as root and names the directory for the devices in
+//! `CHRONIK_TEST_DIRECTORY`.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -37,9 +37,9 @@ const WAYS: [[&str; 4]; 4] = [
 ];
 
 fn device(kind: &str) -> Device {
-    let folder = std::env::var("CHRONIK_TEST_FOLDER");
-    let folder = folder.expect("CHRONIK_TEST_FOLDER is not set: run tests/disks.sh");
-    Device::new(Path::new(&folder), kind, DEVICE_BYTES)
+    let directory = std::env::var("CHRONIK_TEST_FOLDER");
+    let directory = directory.expect("CHRONIK_TEST_FOLDER is not set: run tests/disks.sh");
+    Device::new(Path::new(&directory), kind, DEVICE_BYTES)
 }
 
 fn flags(more: &[&'static str]) -> Vec<&'static str> {
@@ -75,7 +75,7 @@ fn assert_loses_unsynced(mut device: Device) {
     assert!(lost > 0, "nothing was ever lost");
 }
 
-/// The first power cut follows the first record of a new node, whose folders only the broker has synced.
+/// The first power cut follows the first record of a new node, whose directories only the broker has synced.
 #[test]
 #[ignore = "needs root and devices of its own: run tests/disks.sh"]
 fn what_was_acknowledged_survives_lost_power() {
@@ -205,13 +205,13 @@ fn a_bad_sector_in_an_index_loses_nothing() {
     broker.assert_alive();
 }
 
-/// The name of a folder is durable after a sync of its parent. Today's file systems also write it when
+/// The name of a directory is durable after a sync of its parent. Today's file systems also write it when
 /// a file inside is synced, but do not promise that.
 #[test]
 #[ignore = "needs root and devices of its own: run tests/disks.sh"]
-fn the_parent_of_every_new_folder_is_synced() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, trace) = (folder.path().join("new/data"), folder.path().join("trace"));
+fn the_parent_of_every_new_directory_is_synced() {
+    let directory = tempfile::tempdir().unwrap();
+    let (data, trace) = (directory.path().join("new/data"), directory.path().join("trace"));
     let mut traced = crate::support::command_of("strace".as_ref());
     traced.args(["-f", "-y", "-qq", "-e", "trace=mkdir,mkdirat,fsync", "-o"]).arg(&trace);
     let command = chronik();

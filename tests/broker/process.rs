@@ -1,4 +1,4 @@
-//! What belongs to the process: signals, the port, the data folder, the start screen.
+//! What belongs to the process: signals, the port, the data directory, the start screen.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -62,8 +62,8 @@ fn a_stop_is_clean_and_loses_nothing() {
 
 #[test]
 fn an_interrupt_stops_too_and_a_hangup_reloads_the_log_filter() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("chronik.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("chronik.toml");
     std::fs::write(&file, "log_filter = \"info\"\n").unwrap();
     let mut broker = Broker::start_with(&["--config", file.to_str().unwrap()]);
     std::fs::write(&file, "log_filter = \"debug\"\n").unwrap();
@@ -94,7 +94,7 @@ fn another_number_of_shards_keeps_everything() {
 }
 
 #[test]
-fn a_data_folder_serves_one_process() {
+fn a_data_directory_serves_one_process() {
     let mut broker = Broker::start();
     let data = broker.data_dir().display().to_string();
     let second = run(&["standalone", "--data-dir", &data, "--kafka-port", "0"]);
@@ -109,8 +109,8 @@ fn a_data_folder_serves_one_process() {
 #[test]
 fn a_port_in_use_is_refused_and_not_shared() {
     let mut broker = Broker::start();
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data").display().to_string();
     let port = broker.port().to_string();
     let second = run(&["standalone", "--data-dir", &data, "--kafka-port", &port]);
     let said = String::from_utf8_lossy(&second.stderr);
@@ -121,7 +121,7 @@ fn a_port_in_use_is_refused_and_not_shared() {
 }
 
 #[test]
-fn a_folder_of_another_node_or_of_a_newer_format_is_refused() {
+fn a_directory_of_another_node_or_of_a_newer_format_is_refused() {
     let mut broker = Broker::start();
     broker.terminate();
     let data = broker.data_dir();
@@ -145,7 +145,7 @@ fn a_folder_of_another_node_or_of_a_newer_format_is_refused() {
 }
 
 #[test]
-fn nobody_else_can_read_the_data_folder() {
+fn nobody_else_can_read_the_data_directory() {
     fn check(path: &Path, seen: &mut usize) {
         let metadata = path.metadata().unwrap();
         let mode = metadata.permissions().mode() & 0o777;

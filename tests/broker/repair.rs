@@ -1,4 +1,4 @@
-//! An operator's way out of a damaged data folder: a segment is cut, its partition is offline, and
+//! An operator's way out of a damaged data directory: a segment is cut, its partition is offline, and
 //! `chronik-server repair` brings it back. A librdkafka consumer passes over the lost records.
 
 use std::fs::{self, File};
@@ -21,10 +21,10 @@ const RECORDS: i64 = 12;
 /// Less than half of what the records take.
 const LEFT_BYTES: u64 = 2_600_000;
 
-/// The files below a folder whose names end so.
-pub fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
+/// The files below a directory whose names end so.
+pub fn files(directory: &Path, suffix: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         match entry.path() {
             path if path.is_dir() => found.extend(files(&path, suffix)),
             path if path.to_string_lossy().ends_with(suffix) => found.push(path),

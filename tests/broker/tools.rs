@@ -1,4 +1,4 @@
-//! The commands of the binary against the running binary: topics, groups, records, the data folder.
+//! The commands of the binary against the running binary: topics, groups, records, the data directory.
 
 use std::io::{Read, Write};
 use std::process::{Output, Stdio};
@@ -173,21 +173,21 @@ fn no_broker_is_an_error_that_says_what_to_do() {
 }
 
 #[test]
-fn a_data_folder_is_inspected_when_nobody_uses_it() {
+fn a_data_directory_is_inspected_when_nobody_uses_it() {
     let mut broker = Broker::start();
     // Each fills some blocks of the segment.
     for _ in 0..3 {
         produce(&broker, &["t"], &("x".repeat(20_000) + "\n"));
     }
     let data = broker.data_dir();
-    let folder = data.to_str().unwrap();
-    let used = run(&["inspect", "--data-dir", folder]);
+    let directory = data.to_str().unwrap();
+    let used = run(&["inspect", "--data-dir", directory]);
     let said = String::from_utf8_lossy(&used.stderr);
     assert_eq!(used.status.code(), Some(4), "{said}");
     assert!(said.contains("is in use by process") && said.contains("--force-read"), "{said}");
-    assert!(run(&["inspect", "node", "--force-read", "--data-dir", folder]).status.success());
+    assert!(run(&["inspect", "node", "--force-read", "--data-dir", directory]).status.success());
     assert!(broker.terminate().success());
-    let shown = run(&["inspect", "--batches", "--data-dir", folder]);
+    let shown = run(&["inspect", "--batches", "--data-dir", directory]);
     let said = String::from_utf8_lossy(&shown.stderr);
     assert!(shown.status.success(), "{said}");
     let text = String::from_utf8(shown.stdout).unwrap();
@@ -201,7 +201,7 @@ fn a_data_folder_is_inspected_when_nobody_uses_it() {
     assert!(text.contains("no snapshot, "), "{text}");
     let topic = text.lines().find(|line| line.starts_with("t  ")).expect("a line for the topic");
     assert!(topic.split_whitespace().nth(2) == Some("0") && topic.ends_with('1'), "{topic}");
-    let again = run(&["inspect", "--batches", "--data-dir", folder]);
+    let again = run(&["inspect", "--batches", "--data-dir", directory]);
     assert_eq!(String::from_utf8(again.stdout).unwrap(), text, "looking changed something");
     let nowhere = run(&["inspect", "--data-dir", "/nowhere/at/all"]);
     assert_eq!(nowhere.status.code(), Some(4));
@@ -209,8 +209,8 @@ fn a_data_folder_is_inspected_when_nobody_uses_it() {
 
 #[test]
 fn the_doctor_looks_and_leaves_nothing_behind() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().to_str().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().to_str().unwrap();
     let ended = run(&["doctor", "--data-dir", path, "--disk-reserve-bytes", "0"]);
     let text = String::from_utf8(ended.stdout).unwrap();
     assert!(ended.status.success(), "{text}");

@@ -60,7 +60,7 @@ pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     seeds.push(("subscription", "two-topics", subscription()));
     let metrics = [("a.total", &[("user", "x\"\n")][..], 2.0), ("b", &[], 0.5)];
     seeds.push(("telemetry", "two-sums", requests::telemetry::metrics(&metrics)));
-    seeds.extend(folder());
+    seeds.extend(directory());
     seeds.push(("segment", "closed", segment()));
     seeds.push(("replay", "a-leader-of-one", replay()));
     seeds.extend(connections());
@@ -360,7 +360,7 @@ fn subscription() -> Vec<u8> {
 }
 
 /// What a first start writes, in the simulator.
-fn folder() -> Vec<(&'static str, &'static str, Vec<u8>)> {
+fn directory() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     async fn write(shard: Shard) -> Vec<(&'static str, &'static str, Vec<u8>)> {
         let data = shard.create_dir("/data").await.expect("a folder");
         let layout = wal::layout::Layout::open(&shard, &(&data).into(), 1).await.expect("a layout");
@@ -373,7 +373,7 @@ fn folder() -> Vec<(&'static str, &'static str, Vec<u8>)> {
         for (which, name) in FILES.into_iter().enumerate() {
             let content = data.read(name).await.expect("a file");
             let content = if name == "reached" { content.slice(..REACHED_BYTES) } else { content };
-            seeds.push(("folder", name, [&[which as u8][..], &content].concat()));
+            seeds.push(("directory", name, [&[which as u8][..], &content].concat()));
         }
         seeds
     }

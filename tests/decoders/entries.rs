@@ -57,7 +57,7 @@ pub const DECODERS: &[(&str, Decoder)] = &[
     ("telemetry", telemetry),
     ("object", object),
     ("point", point),
-    ("folder", worlds::folder),
+    ("directory", worlds::directory),
     ("segment", worlds::segment),
     ("replay", worlds::replay),
     ("connection", worlds::connection),

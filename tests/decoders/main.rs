@@ -18,7 +18,7 @@ use fastrand::Rng;
 /// Mutations of each seed in an ordinary run: some seconds in all.
 const MUTATIONS: u64 = 1500;
 
-pub fn folder(decoder: &str) -> PathBuf {
+pub fn directory(decoder: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(decoder)
 }
 
@@ -28,7 +28,7 @@ fn number(name: &str) -> Option<u64> {
 
 /// The seeds of a decoder, by name.
 fn seeds(decoder: &str) -> Vec<(String, Vec<u8>)> {
-    let entries = std::fs::read_dir(folder(decoder)).expect("a corpus for every decoder");
+    let entries = std::fs::read_dir(directory(decoder)).expect("a corpus for every decoder");
     let mut seeds: Vec<_> = entries
         .map(|entry| {
             let path = entry.unwrap().path();
@@ -114,12 +114,12 @@ fn mutations_are_read_or_refused() {
 fn seeds_are_up_to_date() {
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         for (decoder, name, bytes) in [corpus::seeds(), corpus::compressed()].concat() {
-            std::fs::create_dir_all(folder(decoder)).unwrap();
-            std::fs::write(folder(decoder).join(name), bytes).unwrap();
+            std::fs::create_dir_all(directory(decoder)).unwrap();
+            std::fs::write(directory(decoder).join(name), bytes).unwrap();
         }
     }
     for (decoder, name, bytes) in corpus::seeds() {
-        let path = folder(decoder).join(name);
+        let path = directory(decoder).join(name);
         let stored = std::fs::read(&path).unwrap_or_default();
         assert!(stored == bytes, "{} is out of date: run with UPDATE_GOLDEN=1", path.display());
     }

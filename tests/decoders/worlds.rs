@@ -1,4 +1,4 @@
-//! Decoders that sit behind files and sockets: a data folder, a segment, a log, a connection, each
+//! Decoders that sit behind files and sockets: a data directory, a segment, a log, a connection, each
 //! with the bytes of a fuzzer in it, in the simulator.
 //!
 //! Where a checksum stands before the decoder it is made right, so that what lies behind is met.
@@ -28,9 +28,9 @@ use wal::{
     WalOptions,
 };
 
-/// The small files of a data folder, by the first byte: who the node is, its layout, the probe, and
+/// The small files of a data directory, by the first byte: who the node is, its layout, the probe, and
 /// how far a log reaches.
-pub fn folder(bytes: &[u8]) {
+pub fn directory(bytes: &[u8]) {
     let Some((which, content)) = bytes.split_first() else { return };
     let name = FILES[usize::from(*which) % FILES.len()];
     let checked = if name == REACHED { reached(content) } else { with_checksum(content) };
@@ -40,7 +40,7 @@ pub fn folder(bytes: &[u8]) {
             data.replace(name, &content).await.expect("a file");
             match name {
                 REACHED => read_log(&shard, &data).await,
-                _ => read_folder(&shard, &data).await,
+                _ => read_directory(&shard, &data).await,
             }
         });
     }
@@ -66,7 +66,7 @@ fn reached(content: &[u8]) -> Vec<u8> {
     file
 }
 
-async fn read_folder(shard: &Shard, data: &Dir) {
+async fn read_directory(shard: &Shard, data: &Dir) {
     if let Ok(layout) = Layout::open(shard, &data.into(), 1).await {
         let again = Layout::load(data).await.expect("what was read is read again");
         assert_eq!(again, Some(layout));
@@ -92,7 +92,7 @@ fn with_checksum(content: &[u8]) -> Vec<u8> {
     content.to_vec()
 }
 
-/// A partition's folder as `inspect` reads it: two lengths, then `.log`, `.map` and `.index`.
+/// A partition's directory as `inspect` reads it: two lengths, then `.log`, `.map` and `.index`.
 pub fn segment(bytes: &[u8]) {
     let Some((lengths, rest)) = bytes.split_first_chunk::<4>() else { return };
     let length = |at: usize| usize::from(u16::from_le_bytes([lengths[at], lengths[at + 1]]));
@@ -114,7 +114,7 @@ pub fn segment(bytes: &[u8]) {
     });
 }
 
-/// The small files of a data folder, and of a log's.
+/// The small files of a data directory, and of a log's.
 pub const FILES: [&str; 4] = ["node", "layout", "wal-probe", REACHED];
 const REACHED: &str = "reached";
 /// Of `reached`, the bytes that mean something.

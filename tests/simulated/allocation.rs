@@ -84,8 +84,8 @@ const ROUNDS: usize = 12;
 const REQUESTS_PER_ROUND: u64 = 25;
 
 /// A node of one shard on io_uring, and its port.
-fn start_node(folder: &std::path::Path) -> (uring::Running, u16) {
-    let mut options = Options::new(NodeId(1), folder.to_path_buf());
+fn start_node(directory: &std::path::Path) -> (uring::Running, u16) {
+    let mut options = Options::new(NodeId(1), directory.to_path_buf());
     options.bind_addr = Ipv4Addr::LOCALHOST.into();
     options.kafka_port = ports::reserve();
     options.wal_budget_bytes = 256 << 20;
@@ -175,8 +175,8 @@ fn cost(stream: &mut TcpStream, records: usize, payload_bytes: usize) -> Cost {
 
 #[test]
 fn a_produce_allocates_nothing_per_record_and_has_room_for_its_payload_twice() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (running, port) = start_node(folder.path());
+    let directory = tempfile::tempdir().expect("a folder");
+    let (running, port) = start_node(directory.path());
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
     stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
     stream.set_nodelay(true).expect("an option");
@@ -189,7 +189,7 @@ fn a_produce_allocates_nothing_per_record_and_has_room_for_its_payload_twice() {
     assert!(more < 100.0, "3,999 records more cost {more} allocations more");
     let copies = many.bytes / PAYLOAD_BYTES as f64;
     assert!(copies < 2.5, "memory for {copies} payloads: one copy too many");
-    // Before its folder is gone.
+    // Before its directory is gone.
     running.stop();
     running.join().expect("a clean end");
 }

@@ -95,16 +95,16 @@ pub enum WalError {
     Foreign { name: String, found: Identity, expected: Identity },
     /// All log files are missing.
     #[error(
-        "the log files (*.wal) are missing from {folder}, but the log had reached frame {reached}: \
+        "the log files (*.wal) are missing from {directory}, but the log had reached frame {reached}: \
          put them back, or restore the data directory from a backup"
     )]
-    Lost { folder: PathBuf, reached: FrameNumber },
+    Lost { directory: PathBuf, reached: FrameNumber },
     /// All log files are missing, and nothing says how far the log had come.
     #[error(
-        "the log files (*.wal) are missing from {folder}, and its file `reached` is damaged: put \
+        "the log files (*.wal) are missing from {directory}, and its file `reached` is damaged: put \
          them back, or restore the data directory from a backup"
     )]
-    Emptied { folder: PathBuf },
+    Emptied { directory: PathBuf },
     /// Two files have the same sequence number.
     #[error("log files {first} and {second} have the same sequence number")]
     Duplicate { first: String, second: String },

@@ -25,7 +25,7 @@ const DAMAGED_SUFFIX: &str = ".damaged";
 pub(crate) const REACHED_FILE: &str = "reached";
 const FILL_BYTES: u64 = 1 << 20;
 
-/// What a name in the log's folder means.
+/// What a name in the log's directory means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NameKind {
     Log,

@@ -26,7 +26,7 @@ pub struct Import {
 }
 
 impl Import {
-    /// Creates the log in an empty folder. It will get at most `live_bytes`, in records of at most
+    /// Creates the log in an empty directory. It will get at most `live_bytes`, in records of at most
     /// `longest_bytes`, both with their headers.
     pub async fn open(
         shard: &Shard,

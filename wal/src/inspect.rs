@@ -1,7 +1,7 @@
-//! Prints the contents of a folder with a write-ahead log. Changes nothing.
+//! Prints the contents of a directory with a write-ahead log. Changes nothing.
 //!
 //! Used by `chronik-server inspect`. It uses the same scan as recovery, so that both have the same
-//! result. Nothing else may use the folder at the same time.
+//! result. Nothing else may use the directory at the same time.
 
 use std::fmt::Write as _;
 
@@ -31,7 +31,7 @@ pub struct InspectOptions {
     pub group: Option<GroupId>,
 }
 
-/// Prints the contents of the folder by calling `line` for each line.
+/// Prints the contents of the directory by calling `line` for each line.
 pub async fn inspect(
     shard: &Shard,
     dir: &Dir,
@@ -94,7 +94,7 @@ pub struct OfflineReplica {
     pub bodies: Vec<Bytes>,
 }
 
-/// Reads the replica of a group from the folder. `None` if the log has no records of it.
+/// Reads the replica of a group from the directory. `None` if the log has no records of it.
 pub async fn read_replica(
     shard: &Shard,
     dir: &Dir,

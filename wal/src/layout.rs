@@ -1,12 +1,12 @@
-//! The node's `layout` file, which names the current folders of the logs, and the change to another
-//! number of shards or data folders.
+//! The node's `layout` file, which names the current directories of the logs, and the change to another
+//! number of shards or data directories.
 //!
-//! A generation is a folder in each data folder, and has one log per shard. The file names the current generation; all
+//! A generation is a directory in each data directory, and has one log per shard. The file names the current generation; all
 //! others are removed. A change creates generation g + 1: every live record
 //! of g is copied to the logs of g + 1, those are stopped and durable, then the layout file is
 //! replaced by rename, then g is removed. After a crash at any point, either g or g + 1 is
 //! complete. Runs on one shard before any group runs, one WAL at a time; the caller holds the data
-//! folder's lock. FORMAT.md, "Layout file".
+//! directory's lock. FORMAT.md, "Layout file".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -14,9 +14,9 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use rt::{Dir, FileOptions, Shard, ShardId};
 
+use crate::directories::{Directories, DirectoryError};
 use crate::error::{DiskError, WalError};
 use crate::files::{self, LogFile, NameKind};
-use crate::folders::{FolderError, Folders};
 use crate::import::Import;
 use crate::index::{log_bytes, Replica};
 use crate::offline::{self, Substitute, Successor};
@@ -25,14 +25,14 @@ use crate::read_cache::ReadCache;
 use crate::record::Damage;
 use crate::recover::fence_parts;
 use crate::recycle::{self, Live};
-use crate::replay::{self, LogFolder};
+use crate::replay::{self, WalDirectory};
 use crate::types::{FileSequence, Identity, Owner};
 
 pub const LAYOUT_FILE: &str = "layout";
-/// The folder of the logs within the data folder.
-pub const WAL_FOLDER: &str = "wal";
+/// The directory of the logs within the data directory.
+pub const WAL_DIRECTORY: &str = "wal";
 const FIRST_WORDS: &str = "chronik layout ";
-/// A node with one data folder writes version 1, which every release reads.
+/// A node with one data directory writes version 1, which every release reads.
 const VERSION: u32 = 2;
 
 /// The contents of the layout file.
@@ -42,12 +42,12 @@ pub struct Layout {
     pub node: [u8; 16],
     pub generation: u32,
     pub shards: u16,
-    /// The number of data folders, and the checksum of the ids of the further ones ([`crate::folders`]).
-    pub folders: u16,
-    pub folders_crc: u32,
+    /// The number of data directories, and the checksum of the ids of the further ones ([`crate::directories`]).
+    pub directories: u16,
+    pub directories_crc: u32,
 }
 
-/// Why a data folder's layout cannot be used.
+/// Why a data directory's layout cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
     #[error(
@@ -88,7 +88,7 @@ pub enum LayoutError {
     )]
     Lost { shard: u16, shards: u16, damage: Damage },
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Directory(#[from] DirectoryError),
     #[error("{0}")]
     Disk(#[from] DiskError),
     /// Reading the old generation or writing the new one failed.
@@ -108,12 +108,12 @@ impl Layout {
         Identity { node: self.node, shard, generation: self.generation }
     }
 
-    /// The number of the data folder that has the log of a shard.
-    pub fn folder_of(&self, shard: ShardId) -> usize {
-        usize::from(shard.0 % self.folders)
+    /// The number of the data directory that has the log of a shard.
+    pub fn directory_of(&self, shard: ShardId) -> usize {
+        usize::from(shard.0 % self.directories)
     }
 
-    /// Reads the layout of a data folder; `None` if there is none yet.
+    /// Reads the layout of a data directory; `None` if there is none yet.
     pub async fn load(data: &Dir) -> Result<Option<Layout>, LayoutError> {
         if !data.exists(LAYOUT_FILE).await? {
             return match generations(data).await?.is_empty() {
@@ -126,31 +126,32 @@ impl Layout {
     }
 
     /// Loads the layout, or creates the first one, durably. Remains of an interrupted change are
-    /// removed, but only if the layout matches the folders. The number of shards is that of the
-    /// data folder. If it differs from `shards`, call [`Self::change`].
+    /// removed, but only if the layout matches the directories. The number of shards is that of the
+    /// data directory. If it differs from `shards`, call [`Self::change`].
     /// If there are more than the layout has, call [`Self::change`].
     pub async fn open(
         shard: &Shard,
-        folders: &Folders,
+        directories: &Directories,
         shards: u16,
     ) -> Result<Layout, LayoutError> {
-        let layout = match Layout::load(folders.first()).await? {
+        let layout = match Layout::load(directories.first()).await? {
             Some(layout) => layout,
             None => {
                 let node = uuid(shard.entropy());
-                let layout = Layout { node, generation: 1, shards, folders: 1, folders_crc: 0 };
-                folders.first().replace(LAYOUT_FILE, layout.render().as_bytes()).await?;
+                let layout =
+                    Layout { node, generation: 1, shards, directories: 1, directories_crc: 0 };
+                directories.first().replace(LAYOUT_FILE, layout.render().as_bytes()).await?;
                 layout
             }
         };
-        for data in folders.of(&layout)? {
+        for data in directories.of(&layout)? {
             layout.check_generations(data).await?;
         }
-        layout.replace_others(folders).await?;
+        layout.replace_others(directories).await?;
         Ok(layout)
     }
 
-    /// The folder of a generation is created before the file names it, and removed after a newer
+    /// The directory of a generation is created before the file names it, and removed after a newer
     /// generation has replaced it.
     async fn check_generations(&self, data: &Dir) -> Result<(), LayoutError> {
         let (named, all) = (self.generation, generations(data).await?);
@@ -169,43 +170,43 @@ impl Layout {
 
     /// Stores a copy of the layout file with the logs that it names, and then removes all other
     /// generations. So an old layout file that is restored later can be recognised.
-    async fn replace_others(&self, folders: &Folders) -> Result<(), LayoutError> {
-        for data in folders.of(self)? {
+    async fn replace_others(&self, directories: &Directories) -> Result<(), LayoutError> {
+        for data in directories.of(self)? {
             // The first generation has no predecessor.
             if self.generation > 1 && generations(data).await?.contains(&self.generation) {
                 let dir = generation_dir(data, self.generation).await?;
                 if !dir.exists(LAYOUT_FILE).await? {
                     // A killed process may have replaced the layout file without making that durable.
-                    folders.first().sync().await?;
+                    directories.first().sync().await?;
                     dir.replace(LAYOUT_FILE, self.render().as_bytes()).await?;
                 }
             }
         }
-        for data in folders.of(self)?.iter().skip(1) {
+        for data in directories.of(self)?.iter().skip(1) {
             // The permission holds once.
             if data.exists(offline::REPLACE_FILE).await? {
                 data.unlink(offline::REPLACE_FILE).await?;
                 tracing::info!("{} is in use as a new data directory", data.path().display());
             }
         }
-        remove_leftovers(folders, self.generation).await?;
-        Ok(folders.remove_obsolete_substitutes().await?)
+        remove_leftovers(directories, self.generation).await?;
+        Ok(directories.remove_obsolete_substitutes().await?)
     }
 
-    /// Whether a data folder has this generation.
+    /// Whether a data directory has this generation.
     pub(crate) async fn is_in(&self, data: &Dir) -> std::io::Result<bool> {
         Ok(generations(data).await?.contains(&self.generation))
     }
 
     /// Checks that every shard has a log. Only for a node whose logs were all opened once; before
     /// that, some may not exist yet.
-    pub async fn require_logs(&self, folders: &Folders) -> Result<(), LayoutError> {
+    pub async fn require_logs(&self, directories: &Directories) -> Result<(), LayoutError> {
         // The logs of a substitute are created by the start that settles it.
-        if offline::is_unsettled(folders.first()).await? {
+        if offline::is_unsettled(directories.first()).await? {
             return Ok(());
         }
         for shard in 0..self.shards {
-            if !self.has_log(folders.of_log(self, ShardId(shard))?, shard).await? {
+            if !self.has_log(directories.of_log(self, ShardId(shard))?, shard).await? {
                 return Err(LayoutError::LogMissing { shard, generation: self.generation });
             }
         }
@@ -214,7 +215,7 @@ impl Layout {
 
     async fn has_log(&self, data: &Dir, shard: u16) -> Result<bool, LayoutError> {
         let mut dir = data.clone();
-        for name in [WAL_FOLDER.to_owned(), self.generation.to_string(), shard.to_string()] {
+        for name in [WAL_DIRECTORY.to_owned(), self.generation.to_string(), shard.to_string()] {
             dir = match dir.open_subdir(&name).await {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
                 opened => opened?,
@@ -225,15 +226,19 @@ impl Layout {
         Ok(kinds.any(|kind| matches!(kind, NameKind::Log | NameKind::Reached)))
     }
 
-    /// The folder of one shard's log; created if it does not exist.
-    pub async fn wal_dir_in(&self, folders: &Folders, shard: ShardId) -> Result<Dir, LayoutError> {
-        self.wal_dir(folders.of_log(self, shard)?, shard).await
+    /// The directory of one shard's log; created if it does not exist.
+    pub async fn wal_dir_in(
+        &self,
+        directories: &Directories,
+        shard: ShardId,
+    ) -> Result<Dir, LayoutError> {
+        self.wal_dir(directories.of_log(self, shard)?, shard).await
     }
 
-    /// The same, if `data` is the data folder with that log. The log of shard 0 is in the first one.
+    /// The same, if `data` is the data directory with that log. The log of shard 0 is in the first one.
     pub async fn wal_dir(&self, data: &Dir, shard: ShardId) -> Result<Dir, LayoutError> {
         let mut dir = data.clone();
-        let names = [WAL_FOLDER.to_owned(), self.generation.to_string(), shard.0.to_string()];
+        let names = [WAL_DIRECTORY.to_owned(), self.generation.to_string(), shard.0.to_string()];
         for name in names {
             dir = dir.make_subdir(&name).await?;
         }
@@ -243,33 +248,36 @@ impl Layout {
     /// Copies all live records to the logs of the next generation, with `shards` shards. `place`
     /// returns the new shard of each owner. Returns the new layout. `options` are for a shard of
     /// the new generation.
-    /// The next generation uses [`Folders::next`].
+    /// The next generation uses [`Directories::next`].
     pub async fn change(
         &self,
         shard: &Shard,
-        folders: &Folders,
+        directories: &Directories,
         shards: u16,
         options: WalOptions,
         place: impl Fn(Owner) -> ShardId,
     ) -> Result<Layout, LayoutError> {
-        folders.of(self)?;
-        remove_leftovers(folders, self.generation).await?;
+        directories.of(self)?;
+        remove_leftovers(directories, self.generation).await?;
         // The new logs are written one after the other; the old ones are only read.
-        let mut old = self.read_all(shard, folders).await?;
-        for substitute in &folders.substitutes {
+        let mut old = self.read_all(shard, directories).await?;
+        for substitute in &directories.substitutes {
             add_successor(shard, substitute, &mut old).await?;
         }
         let next = Layout {
             generation: self.generation + 1,
             shards,
-            folders: folders.all().len() as u16,
-            folders_crc: folders.mark_new(shard, self).await?,
+            directories: directories.all().len() as u16,
+            directories_crc: directories.mark_new(shard, self).await?,
             node: self.node,
         };
-        let folders = &folders.next();
-        for data in folders.all().iter().skip(usize::from(shards)) {
+        let directories = &directories.next();
+        for data in directories.all().iter().skip(usize::from(shards)) {
             // It gets no log, but shows which generation is the current one.
-            data.make_subdir(WAL_FOLDER).await?.make_subdir(&next.generation.to_string()).await?;
+            data.make_subdir(WAL_DIRECTORY)
+                .await?
+                .make_subdir(&next.generation.to_string())
+                .await?;
         }
         let live: u64 = old.iter().map(OldWal::live_bytes).sum();
         // The new log may have smaller files.
@@ -278,14 +286,14 @@ impl Layout {
             let target = ShardId(target);
             let error =
                 |error| LayoutError::Wal { shard: target.0, generation: next.generation, error };
-            let dir = next.wal_dir_in(folders, target).await?;
+            let dir = next.wal_dir_in(directories, target).await?;
             let opened = Import::open(shard, dir, options, next.identity(target), live, longest);
             let import = opened.await.map_err(error)?;
             let moved = move_to(&import, &old, |owner| place(owner) == target).await;
             let finished = import.finish().await;
             moved.and(finished).map_err(error)?;
         }
-        next.switch(folders).await?;
+        next.switch(directories).await?;
         Ok(next)
     }
 
@@ -298,15 +306,19 @@ impl Layout {
 
     /// Makes this generation the current one, and removes the others. Its logs must be durable. After
     /// an error, either generation may be the current one.
-    pub async fn switch(&self, folders: &Folders) -> Result<(), LayoutError> {
-        folders.first().replace(LAYOUT_FILE, self.render().as_bytes()).await?;
-        self.replace_others(folders).await
+    pub async fn switch(&self, directories: &Directories) -> Result<(), LayoutError> {
+        directories.first().replace(LAYOUT_FILE, self.render().as_bytes()).await?;
+        self.replace_others(directories).await
     }
 
-    async fn read_all(&self, shard: &Shard, folders: &Folders) -> Result<Vec<OldWal>, LayoutError> {
+    async fn read_all(
+        &self,
+        shard: &Shard,
+        directories: &Directories,
+    ) -> Result<Vec<OldWal>, LayoutError> {
         let mut old = Vec::new();
         for number in 0..self.shards {
-            let dir = self.wal_dir_in(folders, ShardId(number)).await?;
+            let dir = self.wal_dir_in(directories, ShardId(number)).await?;
             let identity = self.identity(ShardId(number));
             let read = read_old(shard, &dir, identity).await.map_err(|error| LayoutError::Wal {
                 shard: number,
@@ -322,11 +334,11 @@ impl Layout {
     }
 
     pub(crate) fn render(&self) -> String {
-        let Layout { node, generation, shards, folders, folders_crc } = self;
-        let mut text = format!("{FIRST_WORDS}{}\n", if *folders > 1 { VERSION } else { 1 });
+        let Layout { node, generation, shards, directories, directories_crc } = self;
+        let mut text = format!("{FIRST_WORDS}{}\n", if *directories > 1 { VERSION } else { 1 });
         let _ = write!(text, "node {}\ngeneration {generation}\nshards {shards}\n", hyphens(node));
-        if *folders > 1 {
-            let _ = write!(text, "folders {folders}\nfolders_crc {folders_crc:08x}\n");
+        if *directories > 1 {
+            let _ = write!(text, "folders {directories}\nfolders_crc {directories_crc:08x}\n");
         }
         let crc = crc32c::crc32c(text.as_bytes());
         let _ = writeln!(text, "crc {crc:08x}");
@@ -361,13 +373,13 @@ impl Layout {
             return Err(damaged("shards"));
         }
         if version == 1 {
-            return Ok(Layout { node, generation, shards, folders: 1, folders_crc: 0 });
+            return Ok(Layout { node, generation, shards, directories: 1, directories_crc: 0 });
         }
-        let folders =
+        let directories =
             field("folders")?.parse().ok().filter(|it| *it > 1).ok_or(damaged("folders"))?;
-        let folders_crc =
+        let directories_crc =
             u32::from_str_radix(field("folders_crc")?, 16).map_err(|_| damaged("folders"))?;
-        Ok(Layout { node, generation, shards, folders, folders_crc })
+        Ok(Layout { node, generation, shards, directories, directories_crc })
     }
 }
 
@@ -400,11 +412,11 @@ async fn add_successor(
         return Ok(());
     };
     remove_leftovers(&data.into(), left.generation).await?;
-    let is_its = |id: &ShardId| left.folder_of(*id) == usize::from(substitute.number);
+    let is_its = |id: &ShardId| left.directory_of(*id) == usize::from(substitute.number);
     for id in
         (0..left.shards).map(ShardId).filter(|id| is_its(id) && substitute.original().is_some())
     {
-        let refuse = |reason: String| FolderError::CannotReturn(data.path().to_owned(), reason);
+        let refuse = |reason: String| DirectoryError::CannotReturn(data.path().to_owned(), reason);
         if !left.has_log(data, id.0).await? {
             return Err(refuse(format!("the log of shard {id} is missing")).into());
         }
@@ -427,7 +439,7 @@ async fn add_successor(
 }
 
 async fn read_old(shard: &Shard, dir: &Dir, identity: Identity) -> Result<OldWal, WalError> {
-    let found: LogFolder = replay::find(dir, FileOptions::READ_DIRECT, Some(identity)).await?;
+    let found: WalDirectory = replay::find(dir, FileOptions::READ_DIRECT, Some(identity)).await?;
     let replayed = replay::replay(shard, &found).await?;
     let files = found.files.into_iter().map(|file| {
         let sequence = file.header.sequence;
@@ -479,24 +491,24 @@ async fn move_record(
     import.put(&live.parts(&[&body])).await
 }
 
-/// The generations whose folders exist.
+/// The generations whose directories exist.
 async fn generations(data: &Dir) -> std::io::Result<BTreeSet<u32>> {
-    if !data.exists(WAL_FOLDER).await? {
+    if !data.exists(WAL_DIRECTORY).await? {
         return Ok(BTreeSet::new());
     }
-    let entries = data.open_subdir(WAL_FOLDER).await?.list().await?;
+    let entries = data.open_subdir(WAL_DIRECTORY).await?.list().await?;
     Ok(entries.iter().filter_map(|entry| entry.name.parse().ok()).collect())
 }
 
 async fn generation_dir(data: &Dir, generation: u32) -> Result<Dir, LayoutError> {
-    let logs = data.open_subdir(WAL_FOLDER).await?;
+    let logs = data.open_subdir(WAL_DIRECTORY).await?;
     Ok(logs.open_subdir(&generation.to_string()).await?)
 }
 
-async fn remove_leftovers(folders: &Folders, keep: u32) -> Result<(), LayoutError> {
-    for data in folders.all() {
+async fn remove_leftovers(directories: &Directories, keep: u32) -> Result<(), LayoutError> {
+    for data in directories.all() {
         for generation in generations(data).await?.into_iter().filter(|found| *found != keep) {
-            let dir = data.open_subdir(WAL_FOLDER).await?;
+            let dir = data.open_subdir(WAL_DIRECTORY).await?;
             dir.remove_subdir_all(&generation.to_string()).await?;
             dir.sync().await?;
         }
@@ -539,8 +551,13 @@ pub(crate) fn from_hyphens(text: &str) -> Option<[u8; 16]> {
 mod tests {
     use super::*;
 
-    const LAYOUT: Layout =
-        Layout { node: *b"0123456789abcdef", generation: 3, shards: 8, folders: 1, folders_crc: 0 };
+    const LAYOUT: Layout = Layout {
+        node: *b"0123456789abcdef",
+        generation: 3,
+        shards: 8,
+        directories: 1,
+        directories_crc: 0,
+    };
 
     /// The layout file of version 1: it may never change.
     #[test]

@@ -3,17 +3,17 @@
 //! Each offline directory has a *substitute*, which takes its place in the layout and holds the new logs of its
 //! shards, but never segments. Nothing is written to the offline directory, so it can return with its replicas.
 //! A change of the generation ends a substitute. Runs on one shard, before any log is open. FORMAT.md, "Offline
-//! data folders".
+//! data directories".
 
 use std::io;
 
 use rt::Dir;
 
 use crate::ages;
-use crate::layout::{Layout, LayoutError, LAYOUT_FILE, WAL_FOLDER};
+use crate::layout::{Layout, LayoutError, LAYOUT_FILE, WAL_DIRECTORY};
 
 /// The directory of the substitutes, within the first data directory.
-pub const OFFLINE_FOLDER: &str = "offline";
+pub const OFFLINE_DIRECTORY: &str = "offline";
 /// The file by which an operator lets an empty directory replace an offline one.
 pub const REPLACE_FILE: &str = "replace";
 /// Exists until every replica that may have been in an offline log is fenced.
@@ -42,12 +42,12 @@ impl Substitute {
         layout: &Layout,
     ) -> Result<Vec<Substitute>, LayoutError> {
         let mut all = Vec::new();
-        if !data.exists(OFFLINE_FOLDER).await? {
+        if !data.exists(OFFLINE_DIRECTORY).await? {
             return Ok(all);
         }
-        let root = data.open_subdir(OFFLINE_FOLDER).await?;
+        let root = data.open_subdir(OFFLINE_DIRECTORY).await?;
         for entry in root.list().await? {
-            let number = entry.name.parse().ok().filter(|it| (1..layout.folders).contains(it));
+            let number = entry.name.parse().ok().filter(|it| (1..layout.directories).contains(it));
             let Some(number) = number else { continue };
             let dir = root.open_subdir(&entry.name).await?;
             if layout.is_in(&dir).await? {
@@ -60,7 +60,7 @@ impl Substitute {
 
     /// The directory of the generation comes last, because it makes the substitute valid.
     pub(crate) async fn create(data: &Dir, layout: &Layout, number: u16) -> io::Result<Substitute> {
-        let root = data.make_subdir(OFFLINE_FOLDER).await?;
+        let root = data.make_subdir(OFFLINE_DIRECTORY).await?;
         root.replace(UNSETTLED_FILE, b"").await?;
         let name = number.to_string();
         if root.exists(&name).await? {
@@ -69,7 +69,7 @@ impl Substitute {
         let dir = root.make_subdir(&name).await?;
         dir.replace(LAYOUT_FILE, layout.render().as_bytes()).await?;
         ages::write(&dir, ages::read(data).await?).await?;
-        dir.make_subdir(WAL_FOLDER).await?.make_subdir(&layout.generation.to_string()).await?;
+        dir.make_subdir(WAL_DIRECTORY).await?.make_subdir(&layout.generation.to_string()).await?;
         Ok(Substitute { number, dir, left: *layout, successor: None })
     }
 
@@ -89,11 +89,11 @@ impl Substitute {
 
 /// Removes all substitutes but those with these numbers. The layout that ends them must be durable.
 pub(crate) async fn remove_obsolete(data: &Dir, current: &[Substitute]) -> io::Result<()> {
-    if !data.exists(OFFLINE_FOLDER).await? {
+    if !data.exists(OFFLINE_DIRECTORY).await? {
         return Ok(());
     }
     data.sync().await?;
-    let root = data.open_subdir(OFFLINE_FOLDER).await?;
+    let root = data.open_subdir(OFFLINE_DIRECTORY).await?;
     for entry in root.list().await?.into_iter().filter(|entry| entry.is_dir) {
         if current.iter().all(|it| it.number.to_string() != entry.name) {
             root.remove_subdir_all(&entry.name).await?;
@@ -104,13 +104,13 @@ pub(crate) async fn remove_obsolete(data: &Dir, current: &[Substitute]) -> io::R
 
 /// Whether a replica that the logs lack may have been in an offline log, so that it must not be created anew.
 pub async fn is_unsettled(data: &Dir) -> io::Result<bool> {
-    Ok(data.exists(OFFLINE_FOLDER).await?
-        && data.open_subdir(OFFLINE_FOLDER).await?.exists(UNSETTLED_FILE).await?)
+    Ok(data.exists(OFFLINE_DIRECTORY).await?
+        && data.open_subdir(OFFLINE_DIRECTORY).await?.exists(UNSETTLED_FILE).await?)
 }
 
 /// Records that every such replica is fenced.
 pub async fn settle(data: &Dir) -> io::Result<()> {
-    let root = data.open_subdir(OFFLINE_FOLDER).await?;
+    let root = data.open_subdir(OFFLINE_DIRECTORY).await?;
     root.unlink(UNSETTLED_FILE).await?;
     root.sync().await
 }

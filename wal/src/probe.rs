@@ -1,7 +1,7 @@
 //! The probe at the first start: measures which way to make 4 KiB durable is faster on this disk.
 //!
 //! Overwrites blocks of a small file that was written before, alternately with O_DSYNC and with
-//! write + fdatasync, and compares the medians. O_DSYNC wins unless it is much slower. The result is stored in the data folder, so that
+//! write + fdatasync, and compares the medians. O_DSYNC wins unless it is much slower. The result is stored in the data directory, so that
 //! only the first start takes this time (some tens of milliseconds). Removing the file repeats the
 //! probe. On the shard that calls it.
 

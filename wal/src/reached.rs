@@ -83,7 +83,7 @@ fn checksum(block: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, &block[16..RECORD_BYTES])
 }
 
-/// The state of the file in the folder.
+/// The state of the file in the directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum DurableEnd {
     /// There is no such file yet.

@@ -1,4 +1,4 @@
-//! Recovery: opens a log, whatever state its folder is in.
+//! Recovery: opens a log, whatever state its directory is in.
 //!
 //! The steps are in this order, so that recovery can be interrupted at any point and repeated: read
 //! everything; make it durable (a killed process may have left it in a volatile cache, and the sync
@@ -27,7 +27,7 @@ use crate::index::{Entry, LiveIndex, Marked, Replica};
 use crate::options::WalOptions;
 use crate::reached::{self, Mark};
 use crate::record::{Damage, Parts, RecordClass};
-use crate::replay::{self, FoundFile, LogFolder, Replayed};
+use crate::replay::{self, FoundFile, Replayed, WalDirectory};
 use crate::types::{
     FileSequence, FrameNumber, HardState, Identity, Index, Location, Owner, Term, LOG_ITSELF,
 };
@@ -140,7 +140,7 @@ pub(crate) async fn open(
 /// equal. All earlier frames were durable before the last one was written.
 async fn write_last_again(
     shard: &Shard,
-    found: &LogFolder,
+    found: &WalDirectory,
     replayed: &Replayed,
 ) -> Result<(), WalError> {
     let Some((place, frame)) = &replayed.last_frame else { return Ok(()) };
@@ -152,7 +152,7 @@ async fn write_last_again(
     Ok(())
 }
 
-async fn sync_replayed(found: &LogFolder, replayed: &Replayed) -> Result<(), WalError> {
+async fn sync_replayed(found: &WalDirectory, replayed: &Replayed) -> Result<(), WalError> {
     for (file, frames) in found.files.iter().zip(&replayed.verdict.frames) {
         if *frames > 0 {
             file.file.sync().await?;
@@ -166,7 +166,7 @@ async fn sync_replayed(found: &LogFolder, replayed: &Replayed) -> Result<(), Wal
 async fn tidy(
     shard: &Shard,
     dir: &Dir,
-    found: &mut LogFolder,
+    found: &mut WalDirectory,
     target: Target,
     options: &WalOptions,
 ) -> Result<(), WalError> {
@@ -202,7 +202,7 @@ async fn tidy(
 /// The log relies on its files having their disk space, but a copy of the data directory may have
 /// made them sparse. A spare for which the disk has no space is removed, so that the log knows how
 /// much room it really has.
-async fn reserve_space(dir: &Dir, found: &mut LogFolder) -> Result<(), WalError> {
+async fn reserve_space(dir: &Dir, found: &mut WalDirectory) -> Result<(), WalError> {
     for (name, bytes) in std::mem::take(&mut found.spares) {
         let spare = dir.open_file(&name, FileOptions::READ_WRITE_DIRECT).await?;
         match is_reserved(&spare).await? {
@@ -232,7 +232,7 @@ impl Target {
     /// Files at the end without frames were only prepared. The new file replaces the first of them,
     /// so that starts without traffic do not use up the budget. If a file is damaged, no file is
     /// removed.
-    fn choose(found: &LogFolder, replayed: &Replayed) -> Target {
+    fn choose(found: &WalDirectory, replayed: &Replayed) -> Target {
         let next = found.next_sequence();
         let all = found.files.len();
         if !found.unreadable.is_empty() {
@@ -252,7 +252,7 @@ impl Target {
 
     fn header(
         self,
-        found: &LogFolder,
+        found: &WalDirectory,
         replayed: &Replayed,
         identity: Identity,
         salts: Salts,
@@ -278,7 +278,7 @@ impl Target {
 async fn begin_file(
     shard: &Shard,
     dir: &Dir,
-    found: &mut LogFolder,
+    found: &mut WalDirectory,
     header: FileHeader,
     options: &WalOptions,
 ) -> Result<LogFile, WalError> {
@@ -307,7 +307,7 @@ fn no_room(bytes: u64, error: DiskError) -> WalError {
 /// A fence to be written, and its owner.
 type Fences = Vec<(Owner, Damage)>;
 
-pub(crate) fn describe(found: &LogFolder, replayed: &Replayed) -> (Recovered, Fences) {
+pub(crate) fn describe(found: &WalDirectory, replayed: &Replayed) -> (Recovered, Fences) {
     let verdict = &replayed.verdict;
     let mut fences = Fences::new();
     let mut replicas = BTreeMap::new();
@@ -364,7 +364,7 @@ fn build(
     shard: &Shard,
     dir: Dir,
     configured: WalOptions,
-    found: LogFolder,
+    found: WalDirectory,
     replayed: Replayed,
     file: LogFile,
     salts: Salts,

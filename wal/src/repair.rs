@@ -2,7 +2,7 @@
 //!
 //! Reads only, and judges like a start. The repair then opens the log, puts entries into it with
 //! [`crate::Wal::restate`] and ends with [`crate::Wal::accept_damage`]. On the shard that calls it,
-//! with nobody else in the folder.
+//! with nobody else in the directory.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use crate::index::Replica;
 use crate::read_cache;
 use crate::record::Damage;
 use crate::recover::{self, RecoveredEntry, RecoveredReplica};
-use crate::replay::{self, LogFolder};
+use crate::replay::{self, WalDirectory};
 use crate::types::{Identity, Index, Owner};
 
 /// A log that was read to its end.
 pub struct StoppedLog {
     shard: Shard,
-    found: LogFolder,
+    found: WalDirectory,
     pub replicas: BTreeMap<Owner, SurvivingReplica>,
     /// See [`crate::RecoveryReport::lost`].
     pub lost: Option<Damage>,

@@ -1,4 +1,4 @@
-//! Replays a folder of log files: opens them, scans them, and builds the index. The intact parts of
+//! Replays a directory of log files: opens them, scans them, and builds the index. The intact parts of
 //! damaged frames are salvaged, so that as few replicas as possible are affected.
 //!
 //! It only reads; recovery ([`crate::recover`]) decides what to write. The layout change and the
@@ -25,7 +25,7 @@ const SALVAGE_BYTES: u64 = 16 << 20;
 /// searched.
 const UNKNOWN_FRAMES_MAX: u64 = 64;
 
-/// A log file in the folder.
+/// A log file in the directory.
 #[derive(Clone)]
 pub(crate) struct FoundFile {
     pub name: String,
@@ -46,9 +46,9 @@ pub(crate) struct Unreadable {
     file: File,
 }
 
-/// The files of the folder.
+/// The files of the directory.
 #[derive(Default)]
-pub(crate) struct LogFolder {
+pub(crate) struct WalDirectory {
     /// In ascending order.
     pub files: Vec<FoundFile>,
     /// Log files whose header is damaged and has no intact copy.
@@ -59,7 +59,7 @@ pub(crate) struct LogFolder {
     pub reached: reached::DurableEnd,
 }
 
-impl LogFolder {
+impl WalDirectory {
     /// All sequence numbers in names and headers are lower.
     pub(crate) fn next_sequence(&self) -> FileSequence {
         let named = self.unreadable.iter().map(|file| file.sequence);
@@ -90,8 +90,8 @@ pub(crate) async fn find(
     dir: &Dir,
     options: FileOptions,
     identity: Option<Identity>,
-) -> Result<LogFolder, WalError> {
-    let mut found = LogFolder::default();
+) -> Result<WalDirectory, WalError> {
+    let mut found = WalDirectory::default();
     for entry in dir.list().await? {
         match files::kind_of(&entry.name) {
             _ if entry.is_dir => {}
@@ -114,13 +114,13 @@ pub(crate) async fn find(
         return Ok(found);
     }
     // A log with frames always has a file. Nothing is written, so the files can be put back.
-    let folder = dir.path().to_owned();
+    let directory = dir.path().to_owned();
     match found.reached {
         reached::DurableEnd::Says(Reached { frame, .. }) if frame > FrameNumber(0) => {
-            Err(WalError::Lost { folder, reached: frame })
+            Err(WalError::Lost { directory, reached: frame })
         }
         // The file is created atomically, so no interrupted first start leaves this.
-        reached::DurableEnd::Damaged => Err(WalError::Emptied { folder }),
+        reached::DurableEnd::Damaged => Err(WalError::Emptied { directory }),
         _ => Ok(found),
     }
 }
@@ -130,7 +130,7 @@ async fn find_log(
     options: FileOptions,
     identity: Option<Identity>,
     entry: DirEntry,
-    found: &mut LogFolder,
+    found: &mut WalDirectory,
 ) -> Result<(), WalError> {
     let DirEntry { name, len: length, .. } = entry;
     let file = dir.open_file(&name, options).await?;
@@ -167,7 +167,7 @@ fn header_by_mark(reached: &reached::DurableEnd, unreadable: &Unreadable) -> Opt
 
 /// The header of the next file contains a copy of a damaged header; for the current file, `reached`
 /// does.
-fn restore_headers(found: &mut LogFolder) {
+fn restore_headers(found: &mut WalDirectory) {
     for unreadable in std::mem::take(&mut found.unreadable) {
         let next = unreadable.sequence.next();
         let next = found.files.iter().find(|file| file.header.sequence == next);
@@ -252,7 +252,7 @@ async fn salvage(
     Ok(salvaged)
 }
 
-pub(crate) async fn replay(shard: &Shard, found: &LogFolder) -> Result<Replayed, WalError> {
+pub(crate) async fn replay(shard: &Shard, found: &WalDirectory) -> Result<Replayed, WalError> {
     let replayed = replay_from(shard, found, None).await?;
     let first = found.files.first().map(|file| file.header.sequence);
     match first.filter(|first| replayed.verdict.oldest_file < *first) {
@@ -267,7 +267,7 @@ pub(crate) async fn replay(shard: &Shard, found: &LogFolder) -> Result<Replayed,
 
 async fn replay_from(
     shard: &Shard,
-    found: &LogFolder,
+    found: &WalDirectory,
     beginning: Option<Damage>,
 ) -> Result<Replayed, WalError> {
     let mut builder = Builder::default();
@@ -300,7 +300,7 @@ async fn replay_from(
 /// Frames may be missing at the end of the log: the file `reached` names a later one, or the file
 /// for the next frame is missing. At least one frame number is skipped then, so that later replays
 /// notice the loss too.
-fn lost_end(found: &LogFolder, verdict: &Verdict) -> Option<LostFrames> {
+fn lost_end(found: &WalDirectory, verdict: &Verdict) -> Option<LostFrames> {
     let last = verdict.last;
     let reached = found.reached.frame().filter(|reached| *reached > last);
     let gone = match found.reached.frame() {
@@ -332,7 +332,7 @@ fn lost_end(found: &LogFolder, verdict: &Verdict) -> Option<LostFrames> {
 
 /// A file after the last frame that may have been in use. Only `reached` could prove that it was
 /// merely prepared, so this is for a log without a readable one.
-fn emptied_file(found: &LogFolder, verdict: &Verdict) -> Option<Damage> {
+fn emptied_file(found: &WalDirectory, verdict: &Verdict) -> Option<Damage> {
     let last_used = verdict.frames.iter().rposition(|frames| *frames > 0);
     let last_sequence = last_used.map(|place| found.files[place].header.sequence);
     if let Some(file) = found.unreadable.iter().find(|file| Some(file.sequence) > last_sequence) {
@@ -346,7 +346,7 @@ fn emptied_file(found: &LogFolder, verdict: &Verdict) -> Option<Damage> {
 
 /// Why the next frame may have been in a place that cannot be read: the file is truncated or
 /// missing, or its header is damaged.
-fn lost_place(found: &LogFolder, end: (usize, u64)) -> Option<Damage> {
+fn lost_place(found: &WalDirectory, end: (usize, u64)) -> Option<Damage> {
     let last = found.files.get(end.0).map(|file| file.header.sequence).unwrap_or_default();
     for (place, file) in found.files.iter().enumerate().skip(end.0) {
         let next = if place == end.0 { end.1 } else { BLOCK_BYTES } + BLOCK_BYTES;

@@ -21,7 +21,7 @@ mod duration;
 mod group;
 mod inspect;
 mod link;
-mod old_folder;
+mod old_directory;
 mod options;
 mod order;
 mod output;

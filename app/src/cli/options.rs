@@ -11,8 +11,8 @@ use crate::config::{
     self, data_dir, deployment, sizing, Config, Default, Key, Kind, Origin, Resolved, Sources,
     FILE_VARIABLES, KEYS,
 };
+use crate::directory::host_name;
 use crate::failure::{Exit, Failure};
-use crate::folder::host_name;
 use crate::host::cgroup;
 use crate::host::mounts::Mounts;
 use crate::input::path;
@@ -117,10 +117,10 @@ pub(crate) fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
         false => resolved.doubts.append(&mut resolved.unmet),
     }
     let limits = cgroup::Limits::read(cgroup::root(sources.environment.get(cgroup::ROOT_VARIABLE)));
-    // A data folder may not exist yet.
-    let space = |folder: &Path| {
-        let folder = std::path::absolute(folder).ok()?;
-        rt::uring::space(folder.ancestors().find(|it| it.exists())?).ok()
+    // A data directory may not exist yet.
+    let space = |directory: &Path| {
+        let directory = std::path::absolute(directory).ok()?;
+        rt::uring::space(directory.ancestors().find(|it| it.exists())?).ok()
     };
     let disk = resolved.config.data_dirs().filter_map(space).reduce(|one, other| rt::Space {
         total_bytes: one.total_bytes.min(other.total_bytes),
@@ -153,8 +153,8 @@ pub(crate) fn refusal(mistakes: &[impl ToString]) -> Failure {
     })
 }
 
-/// Adds `--data-dir`, `--more-data-dirs` and `--config`, for commands that work on the folder of a stopped broker.
-pub(crate) fn with_folder(command: Command) -> Command {
+/// Adds `--data-dir`, `--more-data-dirs` and `--config`, for commands that work on the directory of a stopped broker.
+pub(crate) fn with_directory(command: Command) -> Command {
     command
         .arg(
             Arg::new("data-dir")
@@ -176,8 +176,8 @@ pub(crate) fn with_folder(command: Command) -> Command {
         )
 }
 
-/// The configuration for such a command. Fails if the data folder does not exist.
-pub(crate) fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
+/// The configuration for such a command. Fails if the data directory does not exist.
+pub(crate) fn of_directory(matches: &ArgMatches) -> Result<Config, Failure> {
     let flag =
         |name: &str| Some((name.replace('-', "_"), matches.get_one::<String>(name)?.clone()));
     let sources = Sources {
@@ -197,7 +197,7 @@ pub(crate) fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
         Some(path) => {
             let message = format!("there is no data directory {}", path.display());
             let hint = "--data-dir and --more-data-dirs name the directories of a broker, whose disks must all work";
-            Err(Failure::new(Exit::DataFolder, message).hint(hint))
+            Err(Failure::new(Exit::DataDirectory, message).hint(hint))
         }
     }
 }

@@ -1,30 +1,30 @@
-//! Chooses the data folder of an installation: the systemd unit and the image each have a default
-//! folder, which `data_dir` in the file replaces.
+//! Chooses the data directory of an installation: the systemd unit and the image each have a default
+//! directory, which `data_dir` in the file replaces.
 //!
-//! An installation may have its records in the default folder while its file names another one: a
+//! An installation may have its records in the default directory while its file names another one: a
 //! unit or image that sets `CHRONIK_DATA_DIR` overrules the file. The node then stays where its
-//! records are, and never starts empty beside them. If both folders hold data, nothing shows which one
+//! records are, and never starts empty beside them. If both directories hold data, nothing shows which one
 //! is right: either may be a stale or incomplete copy, or come from a start by mistake. So the operator
-//! must choose. Only looks at the folders; it changes nothing.
+//! must choose. Only looks at the directories; it changes nothing.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use wal::layout::WAL_FOLDER;
+use wal::layout::WAL_DIRECTORY;
 
 use super::{Config, Origin, Resolved, Value};
 use crate::failure::{Exit, Failure};
 
-/// Names the data folder for the case that no option does.
+/// Names the data directory for the case that no option does.
 pub(crate) const DEFAULT_VARIABLE: &str = "CHRONIK_DEFAULT_DATA_DIR";
 
-/// The file and the default folder of `deploy/chronik.service`. A command in a shell does not have
+/// The file and the default directory of `deploy/chronik.service`. A command in a shell does not have
 /// the unit's environment, and recognises the installation by its file.
 const UNIT: (&str, &str) = ("/etc/chronik/chronik.toml", "/var/lib/chronik");
 const KEY: &str = "data_dir";
 /// A node creates the first of these before it stores anything else.
-const SIGNS_OF_DATA: [&str; 3] = ["layout", "node", WAL_FOLDER];
+const SIGNS_OF_DATA: [&str; 3] = ["layout", "node", WAL_DIRECTORY];
 
 impl Config {
     /// `data_dir`, then `more_data_dirs`.
@@ -53,7 +53,7 @@ impl Config {
     }
 }
 
-/// Sets `data_dir` to the folder that every command uses. Returns a warning if there are records in
+/// Sets `data_dir` to the directory that every command uses. Returns a warning if there are records in
 /// a place where the operator may not expect them.
 pub(crate) fn choose(
     resolved: &mut Resolved,
@@ -65,15 +65,15 @@ pub(crate) fn choose(
 fn choose_with(
     resolved: &mut Resolved,
     environment: &BTreeMap<String, String>,
-    (unit_file, unit_folder): (&Path, &Path),
+    (unit_file, unit_directory): (&Path, &Path),
 ) -> Result<Option<String>, Failure> {
     let origin = resolved.origin(KEY).clone();
     if !matches!(origin, Origin::Default | Origin::File { .. }) {
         return Ok(None);
     }
-    let variable = environment.get(DEFAULT_VARIABLE).filter(|folder| !folder.is_empty());
+    let variable = environment.get(DEFAULT_VARIABLE).filter(|directory| !directory.is_empty());
     let is_of_unit = resolved.file.as_ref().is_some_and(|file| is_same(file, unit_file));
-    let Some(default) = variable.map(Path::new).or(is_of_unit.then_some(unit_folder)) else {
+    let Some(default) = variable.map(Path::new).or(is_of_unit.then_some(unit_directory)) else {
         return Ok(None);
     };
     let named = resolved.config.broker.data_dir.clone();
@@ -91,7 +91,7 @@ fn choose_with(
     let named_has_data = holds_data(&named).unwrap_or(false);
     let default_has_data = match holds_data(default) {
         Ok(has_data) => has_data,
-        // The start fails on this folder with the reason, which is better than an empty node.
+        // The start fails on this directory with the reason, which is better than an empty node.
         Err(_) if variable.is_some() => !named_has_data,
         Err(error) => {
             return Ok(Some(format!(
@@ -128,7 +128,7 @@ fn in_both(default: &Path, named: &Path, origin: &Origin) -> Failure {
     let (old, new) = (default.display(), named.display());
     let message =
         format!("two directories hold data: {new}, which data_dir names ({origin}), and the default directory {old}");
-    Failure::new(Exit::DataFolder, message)
+    Failure::new(Exit::DataDirectory, message)
         .detail("`chronik-server inspect --data-dir DIRECTORY` shows the topics and offsets in each")
         .hint(
             "name the one with this node's records in CHRONIK_DATA_DIR, or move the contents of the other \
@@ -142,9 +142,9 @@ pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
     one == other || identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
-pub(crate) fn holds_data(folder: &Path) -> std::io::Result<bool> {
+pub(crate) fn holds_data(directory: &Path) -> std::io::Result<bool> {
     for name in SIGNS_OF_DATA {
-        match folder.join(name).symlink_metadata() {
+        match directory.join(name).symlink_metadata() {
             Ok(_) => return Ok(true),
             Err(error)
                 if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
     use crate::config::{resolve, Sources};
 
-    /// A machine with the unit's file, its default folder `old`, and room for the folder `new`.
+    /// A machine with the unit's file, its default directory `old`, and room for the directory `new`.
     struct Machine(tempfile::TempDir);
 
     impl Machine {
@@ -179,13 +179,13 @@ mod tests {
             self.0.path().join(name)
         }
 
-        fn write_log(&self, folder: &str) {
-            fs::create_dir_all(self.path(folder).join("wal/1/0")).unwrap();
+        fn write_log(&self, directory: &str) {
+            fs::create_dir_all(self.path(directory).join("wal/1/0")).unwrap();
         }
 
-        /// The folder and the warning, or no folder and the refusal. The variables name folders of this machine.
+        /// The directory and the warning, or no directory and the refusal. The variables name directories of this machine.
         fn choose(&self, variables: &[(&str, &str)]) -> (PathBuf, String) {
-            let text = |folder| self.path(folder).display().to_string();
+            let text = |directory| self.path(directory).display().to_string();
             let environment = variables.iter().map(|(name, it)| (name.to_string(), text(it)));
             let file = self.path("chronik.toml");
             let (environment, named) = (environment.collect(), Some(file.clone()));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_option_the_default_folder_is_used() {
+    fn without_the_option_the_default_directory_is_used() {
         let machine = Machine::new(None);
         assert_eq!(machine.choose(&[(DEFAULT_VARIABLE, "old")]).0, machine.path("old"));
         machine.write_log("old");
@@ -218,36 +218,39 @@ mod tests {
     }
 
     #[test]
-    fn the_file_wins_unless_the_records_are_in_the_default_folder() {
+    fn the_file_wins_unless_the_records_are_in_the_default_directory() {
         let machine = Machine::new(Some("new"));
         assert_eq!(machine.chosen(), (machine.path("new"), String::new()));
         machine.write_log("old");
         fs::create_dir_all(machine.path("new/lost+found")).unwrap();
-        let (folder, warning) = machine.chosen();
-        assert_eq!(folder, machine.path("old"));
+        let (directory, warning) = machine.chosen();
+        assert_eq!(directory, machine.path("old"));
         assert!(warning.contains("holds no data") && warning.contains("cp -a"), "{warning}");
         let variables = [(DEFAULT_VARIABLE, "old"), ("CHRONIK_DATA_DIR", "third")];
         assert_eq!(machine.choose(&variables), (machine.path("third"), String::new()));
     }
 
     #[test]
-    fn the_operator_chooses_if_both_folders_hold_data() {
+    fn the_operator_chooses_if_both_directories_hold_data() {
         let machine = Machine::new(Some("new"));
         machine.write_log("old");
         machine.write_log("new");
-        let (folder, refusal) = machine.choose(&[(DEFAULT_VARIABLE, "old")]);
+        let (directory, refusal) = machine.choose(&[(DEFAULT_VARIABLE, "old")]);
         assert!(
-            folder == Path::new("") && refusal.contains("two directories hold data"),
+            directory == Path::new("") && refusal.contains("two directories hold data"),
             "{refusal}"
         );
         let variables = [(DEFAULT_VARIABLE, "old"), ("CHRONIK_DATA_DIR", "old")];
         assert_eq!(machine.choose(&variables), (machine.path("old"), String::new()));
-        let (folder, warning) = machine.choose(&[]);
-        assert!(folder == machine.path("new") && warning.contains("holds data too"), "{warning}");
+        let (directory, warning) = machine.choose(&[]);
+        assert!(
+            directory == machine.path("new") && warning.contains("holds data too"),
+            "{warning}"
+        );
     }
 
     #[test]
-    fn another_name_of_the_default_folder_is_no_second_folder() {
+    fn another_name_of_the_default_directory_is_no_second_directory() {
         let machine = Machine::new(Some("link"));
         machine.write_log("old");
         std::os::unix::fs::symlink(machine.path("old"), machine.path("link")).unwrap();

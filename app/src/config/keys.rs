@@ -229,7 +229,7 @@ const BROKER: &[Key] = &[
     key(
         Section::Node,
         "more_data_dirs",
-        Kind::Folders,
+        Kind::Directories,
         Default::Unset("all data is in data_dir"),
         "Additional data directories, one per disk (JBOD). Write-ahead logs and new partitions \
          are distributed across all data directories. The directories must exist. You can add a \
@@ -243,7 +243,7 @@ const BROKER: &[Key] = &[
     key(
         Section::Node,
         "offline_data_dirs",
-        Kind::Folders,
+        Kind::Directories,
         Default::Unset("none"),
         "Entries of more_data_dirs that the node starts without, because their disks have \
          failed. Their replicas are offline until they are re-replicated or the directory returns.",

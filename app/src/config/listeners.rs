@@ -78,7 +78,7 @@ pub(crate) fn implied(advertised: &str, bind: SocketAddr) -> String {
 /// As in Kafka, an advertised listener without a host has the name of the machine.
 pub(crate) fn host_or_own(host: &str) -> String {
     match host {
-        "" => crate::folder::host_name(),
+        "" => crate::directory::host_name(),
         _ => host.to_owned(),
     }
 }

@@ -109,7 +109,7 @@ pub(crate) struct Config {
     pub gossip_key_file: Option<PathBuf>,
     /// Addresses, or a provider that knows them.
     pub retry_join: Option<String>,
-    /// The URL of a folder in which nodes register.
+    /// The URL of a directory in which nodes register.
     pub discovery: Option<String>,
     /// Variables that clouds and Kubernetes understand.
     pub surroundings: BTreeMap<String, String>,

@@ -1,6 +1,6 @@
 //! The id of a member of a cluster whose settings give none.
 //!
-//! It is that of the data folder. A new node first tries one that follows from its name or address, so that it
+//! It is that of the data directory. A new node first tries one that follows from its name or address, so that it
 //! finds its place again after the loss of its disk. If another node has that id, it draws others until the cluster
 //! takes one. Runs on the main thread, while no shard runs.
 
@@ -14,7 +14,7 @@ const USUAL_PORT: u16 = 9092;
 
 impl Config {
     /// Gives this node an id if it lacks one, and returns a sentence that says why it is this one. `stored` is the
-    /// id in the data folder. May wait for DNS.
+    /// id in the data directory. May wait for DNS.
     pub(crate) fn choose_node_id(&mut self, stored: Option<i32>) -> Option<String> {
         let name = self.broker.advertised_addr.as_deref().filter(|_| self.lacks_node_id)?;
         let port = self.broker.advertised_port.unwrap_or(self.broker.kafka_port);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_setting_comes_first_and_then_the_data_folder() {
+    fn the_setting_comes_first_and_then_the_data_directory() {
         let chosen = |flags: &[(&str, &str)], stored| {
             let flags = flags.iter().map(|(name, text)| (name.to_string(), text.to_string()));
             let sources =

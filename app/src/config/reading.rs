@@ -45,15 +45,15 @@ fn doubtful(text: impl Into<String>, doubt: String) -> Reading {
 
 /// Whether a variable with this text sets nothing.
 pub(super) fn is_blank(key: &Key, text: &str) -> bool {
-    // Without its folder or its secret a node would start empty or open, so only nothing at all leaves those out.
+    // Without its directory or its secret a node would start empty or open, so only nothing at all leaves those out.
     let is_vital = IDENTITIES.contains(&key.name)
-        || matches!(key.kind, Kind::Path | Kind::Folders | Kind::Password);
+        || matches!(key.kind, Kind::Path | Kind::Directories | Kind::Password);
     text.is_empty() || (word::bare(text).is_empty() && !is_vital)
 }
 
 /// The value without what a shell would have removed.
 pub(super) fn bare<'a>(key: &Key, written: &'a str) -> &'a str {
-    match FREE_TEXTS.contains(&key.name) || matches!(key.kind, Kind::Path | Kind::Folders) {
+    match FREE_TEXTS.contains(&key.name) || matches!(key.kind, Kind::Path | Kind::Directories) {
         true => word::unquoted(written),
         false => word::bare(written),
     }
@@ -88,7 +88,7 @@ pub(super) fn read(
         ("advertised_addr", _) => advertised(word::without_protocol(text)),
         (_, Kind::Password) => clear(written),
         (_, Kind::Path) => one_path(written, environment),
-        (_, Kind::Folders) => folders(written, environment),
+        (_, Kind::Directories) => directories(written, environment),
         (_, Kind::Millis { .. } | Kind::Minutes { .. }) => time(text),
         (_, Kind::Search) if text.contains('=') => clear(text),
         (_, Kind::Hosts | Kind::Addresses(_) | Kind::Search) if !text.is_empty() => clear(list()),
@@ -100,7 +100,7 @@ pub(super) fn read(
 /// Whether `[]` in a file leaves the option unset.
 pub(super) fn may_be_list(key: &Key) -> bool {
     match key.kind {
-        Kind::Folders | Kind::Hosts | Kind::Addresses(_) | Kind::Search => true,
+        Kind::Directories | Kind::Hosts | Kind::Addresses(_) | Kind::Search => true,
         Kind::Text => !IDENTITIES.contains(&key.name),
         _ => false,
     }
@@ -165,7 +165,7 @@ fn one_path(written: &str, environment: &BTreeMap<String, String>) -> Reading {
     }
 }
 
-fn folders(written: &str, environment: &BTreeMap<String, String>) -> Reading {
+fn directories(written: &str, environment: &BTreeMap<String, String>) -> Reading {
     // Quotes round the whole list stand before its first path and after its last one.
     let is_in_use =
         written.split(',').any(|it| it.contains(['"', '\'', '#']) && Path::new(it.trim()).exists());

@@ -78,7 +78,7 @@ impl Sizing {
     }
 }
 
-/// `cpus` is the number of CPUs in the affinity mask, and `disk` the least space of all data folders.
+/// `cpus` is the number of CPUs in the affinity mask, and `disk` the least space of all data directories.
 pub(crate) fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16, disk: Option<Space>) {
     let memory_bytes = limits.memory_bytes.into_iter().chain(limits.host_memory_bytes).min();
     let shards = shards(resolved, (limits.cpu, memory_bytes, disk), cpus);

@@ -13,11 +13,11 @@ fn sources(flags: &[(&str, &str)], environment: &[(&str, &str)]) -> Sources {
 }
 
 fn with_file(text: &str, mut sources: Sources) -> (tempfile::TempDir, Sources) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("chronik.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("chronik.toml");
     std::fs::write(&path, text).unwrap();
     sources.file = Some(path);
-    (folder, sources)
+    (directory, sources)
 }
 
 /// Every field, for comparisons. The broker's options hold TLS acceptors and clients, so they lack `==`.
@@ -33,7 +33,7 @@ fn mistakes(sources: &Sources) -> Vec<String> {
 fn a_flag_beats_the_environment_and_the_environment_beats_the_file() {
     let file = "kafka_port = 1\nnum_partitions = 1\n[cluster]\nnode_id = 7\n";
     let environment = [("CHRONIK_KAFKA_PORT", "2"), ("CHRONIK_NUM_PARTITIONS", "2")];
-    let (_folder, sources) = with_file(file, sources(&[("kafka_port", "3")], &environment));
+    let (_directory, sources) = with_file(file, sources(&[("kafka_port", "3")], &environment));
     let resolved = resolve(&sources).unwrap();
     let config = resolved.config;
     assert_eq!((config.broker.kafka_port, config.node_id), (3, 7));
@@ -59,7 +59,7 @@ fn the_environment_can_name_the_file_and_a_flag_can_name_another() {
 #[test]
 fn every_mistake_is_named_with_its_place_and_the_nearest_option() {
     let file = "num_partition = 3\nshards = 0\nkafka_port = 9092\n[cluster]\nkafka_port = 9093\n";
-    let (_folder, sources) = with_file(file, sources(&[], &[("CHRONIK_FLUSH", "never")]));
+    let (_directory, sources) = with_file(file, sources(&[], &[("CHRONIK_FLUSH", "never")]));
     let found = mistakes(&sources);
     assert_eq!(found.len(), 4, "{found:#?}");
     assert!(found[0].contains(":1: unknown option `num_partition`"), "{}", found[0]);
@@ -73,7 +73,7 @@ fn every_mistake_is_named_with_its_place_and_the_nearest_option() {
 fn a_missing_file_and_a_broken_file_are_mistakes() {
     let mut sources = Sources { file: Some("/nonexistent/x.toml".into()), ..Sources::default() };
     assert!(mistakes(&sources)[0].contains("/nonexistent/x.toml: cannot be read"));
-    let (_folder, broken) = with_file("node_id = \n", Sources::default());
+    let (_directory, broken) = with_file("node_id = \n", Sources::default());
     sources.file = broken.file;
     assert!(mistakes(&sources)[0].contains("chronik.toml:1: not valid TOML"));
 }
@@ -103,10 +103,10 @@ fn options_of_the_object_store_without_effect_are_warned_about() {
 
 #[test]
 fn a_bucket_gets_the_options_and_by_default_the_name_of_the_cluster() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let open = |more: &[(&str, &str)]| {
         let flags =
-            [("object_store.path", folder.path().to_str().unwrap()), ("cluster_name", "mine")];
+            [("object_store.path", directory.path().to_str().unwrap()), ("cluster_name", "mine")];
         let config = resolve(&sources(&[&flags, more].concat(), &[])).unwrap().config;
         config.open_bucket().unwrap().unwrap()
     };
@@ -145,7 +145,7 @@ fn replication_is_tuned_in_tables_of_its_own() {
     let file = "[raft]\nelection_timeout_ms = 300\nheartbeat_interval_ms = 30\n\
                 snapshot_threshold = 10000\n[cluster.isr]\nmax_lag_ms = 5000\n";
     let environment = [("CHRONIK_ISR_MAX_LAG_ENTRIES", "7")];
-    let (_folder, sources) = with_file(file, sources(&[], &environment));
+    let (_directory, sources) = with_file(file, sources(&[], &environment));
     let replication = resolve(&sources).unwrap().config.broker.replication;
     let ms = Duration::from_millis;
     assert_eq!((replication.election_timeout, replication.heartbeat_interval), (ms(300), ms(30)));
@@ -157,7 +157,7 @@ fn replication_is_tuned_in_tables_of_its_own() {
         ("[raft]\nelection_timeout = 300\n", "did you mean `raft.election_timeout_ms`?"),
         ("[raft]\nheartbeat_interval_ms = 0\n", "a time in milliseconds"),
     ] {
-        let (_folder, sources) = with_file(file, self::sources(&[], &[]));
+        let (_directory, sources) = with_file(file, self::sources(&[], &[]));
         assert!(mistakes(&sources)[0].contains(said), "{:?}", mistakes(&sources));
     }
 }
@@ -169,7 +169,7 @@ fn peers_are_tables_of_the_file_and_each_mistake_names_its_line() {
     for text in
         [three.clone(), format!("[cluster]\n{}", three.replace("[peers]", "[cluster.peers]"))]
     {
-        let (_folder, sources) = with_file(&text, Sources::default());
+        let (_directory, sources) = with_file(&text, Sources::default());
         let resolved = resolve(&sources).unwrap();
         assert_eq!(resolved.config.own_peer().unwrap().kafka_port, 29092);
         let shown = listing(&resolved, false);
@@ -179,7 +179,7 @@ fn peers_are_tables_of_the_file_and_each_mistake_names_its_line() {
     }
     let broken = "[[peers]]\naddr = \"a:1\"\n[[peers]]\nid = 2\n[[peers]]\nid = 3\naddr = \"a\"\n\
                   [[peers]]\nid = 300\n[[peers]]\nid = 5\nport = 1\n";
-    let (_folder, sources) = with_file(broken, Sources::default());
+    let (_directory, sources) = with_file(broken, Sources::default());
     let found = mistakes(&sources);
     let expected = [
         ":1: `peers`: this peer needs an `id`",
@@ -243,7 +243,7 @@ fn every_option_of_our_own_changes_exactly_its_own_field() {
             Kind::Choice(words) => words.iter().map(|word| word.to_string()).collect(),
             Kind::Socket(_) => vec!["127.0.0.1".into(), "[::1]:8600".into()],
             Kind::Address => vec!["::1".into(), "127.0.0.2".into()],
-            Kind::Host | Kind::Hosts | Kind::Text | Kind::Path | Kind::Folders => {
+            Kind::Host | Kind::Hosts | Kind::Text | Kind::Path | Kind::Directories => {
                 vec!["one".into(), "two".into()]
             }
             Kind::Addresses(_) => vec!["one".into(), "two:7000".into()],
@@ -294,13 +294,13 @@ fn the_reference_is_the_golden_file() {
 #[test]
 fn the_reference_writes_rack_repair_so_that_it_can_stand_beside_rack() {
     let line = reference().lines().find(|it| it.contains("rack.repair")).unwrap().replace("# ", "");
-    let (_folder, sources) = with_file(&format!("rack = \"fra\"\n{line}\n"), Sources::default());
+    let (_directory, sources) = with_file(&format!("rack = \"fra\"\n{line}\n"), Sources::default());
     resolve(&sources).unwrap();
 }
 
 #[test]
 fn the_reference_changes_nothing_and_uncommented_sets_every_default() {
-    let (_folder, as_is) = with_file(&reference(), Sources::default());
+    let (_directory, as_is) = with_file(&reference(), Sources::default());
     let expected = resolve(&Sources::default()).unwrap().config;
     assert_eq!(fields(&resolve(&as_is).unwrap().config), fields(&expected));
     let set: String = reference()
@@ -312,7 +312,7 @@ fn the_reference_changes_nothing_and_uncommented_sets_every_default() {
         })
         .map(|line| format!("{line}\n"))
         .collect();
-    let (_folder, uncommented) = with_file(&set, Sources::default());
+    let (_directory, uncommented) = with_file(&set, Sources::default());
     let mut resolved = resolve(&uncommented).unwrap();
     let kafka = std::mem::take(&mut resolved.config.kafka);
     let of_kafka = |key: &&Key| matches!(key.target, Target::Kafka(_));

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use shards::config::PeerOptions;
 use shards::nodes::RAFT_PORT;
-use wal::folders::FOLDERS_MAX;
+use wal::directories::DIRECTORIES_MAX;
 
 use super::peers;
 use crate::input::amounts::{self, Unreadable, MINUTE_MS};
@@ -56,8 +56,8 @@ pub(crate) enum Kind {
     /// An IP address to listen on.
     Address,
     Path,
-    /// The paths of further data folders, separated by commas.
-    Folders,
+    /// The paths of further data directories, separated by commas.
+    Directories,
     /// One of a fixed set of words.
     Choice(&'static [&'static str]),
     /// The nodes of a cluster.
@@ -121,7 +121,7 @@ impl Kind {
             Kind::Socket(_) => "ADDRESS[:PORT]",
             Kind::Address => "ADDRESS",
             Kind::Path => "PATH",
-            Kind::Folders => "PATH,...",
+            Kind::Directories => "PATH,...",
             Kind::Choice(_) => "WORD",
             Kind::Peers => "ID@HOST:PORT,...",
         }
@@ -153,8 +153,11 @@ impl Kind {
             Kind::Socket(port) => format!("an IP address, with a port unless it is {port}"),
             Kind::Address => "an IP address of this machine, such as 0.0.0.0 or ::1".into(),
             Kind::Path => "a path".into(),
-            Kind::Folders => {
-                format!("a list of 1 to {} paths with a comma between each two", FOLDERS_MAX - 1)
+            Kind::Directories => {
+                format!(
+                    "a list of 1 to {} paths with a comma between each two",
+                    DIRECTORIES_MAX - 1
+                )
             }
             Kind::Choice(words) => format!("one of: {}", words.join(", ")),
             Kind::Peers => peers::FORM.into(),
@@ -167,7 +170,7 @@ impl Kind {
         let check_path = |text: &str| path::check(text.as_ref()).map_err(|form| form.to_string());
         match self {
             Kind::Path => check_path(text)?,
-            Kind::Folders => text.split(',').try_for_each(check_path)?,
+            Kind::Directories => text.split(',').try_for_each(check_path)?,
             _ => {}
         }
         let parsed = match *self {
@@ -186,8 +189,8 @@ impl Kind {
                 .then(|| Value::Secret(text.into())),
             Kind::Password => is_line(text).then(|| Value::Secret(text.into())),
             Kind::Text | Kind::Path => is_line(text).then(|| Value::Text(text.into())),
-            Kind::Folders => (text.split(',').all(|path| is_line(path.trim()))
-                && text.split(',').count() < FOLDERS_MAX)
+            Kind::Directories => (text.split(',').all(|path| is_line(path.trim()))
+                && text.split(',').count() < DIRECTORIES_MAX)
                 .then(|| Value::Text(text.into())),
             Kind::Host => is_host(text).then(|| Value::Text(text.into())),
             Kind::Hosts => {

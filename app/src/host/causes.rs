@@ -14,10 +14,10 @@ pub(crate) fn explain<'a>(failure: Failure, data_dirs: impl Iterator<Item = &'a 
     // io_uring cancels an operation for which it cannot start a worker thread.
     if has(libc::ECANCELED) || has(libc::EAGAIN) {
         // Other processes may end, so a restart can succeed.
-        let exit = if failure.exit == Exit::DataFolder { Exit::Failed } else { failure.exit };
+        let exit = if failure.exit == Exit::DataDirectory { Exit::Failed } else { failure.exit };
         return no_thread(exit, &failure.message);
     }
-    if has(libc::EMFILE) && failure.exit == Exit::DataFolder {
+    if has(libc::EMFILE) && failure.exit == Exit::DataDirectory {
         return Failure::new(Exit::Machine, "the broker cannot open another file")
             .detail(failure.message)
             .hint("raise the limit of open files (`ulimit -n`, systemd's LimitNOFILE), or lower shards");
@@ -61,11 +61,14 @@ mod tests {
     fn a_lack_of_threads_or_descriptors_is_no_fault_of_the_data_directory() {
         let explained = |code| {
             let error = std::io::Error::from_raw_os_error(code);
-            explain(Failure::new(Exit::DataFolder, format!("wal/0: {error}")), std::iter::empty())
+            explain(
+                Failure::new(Exit::DataDirectory, format!("wal/0: {error}")),
+                std::iter::empty(),
+            )
         };
         assert_eq!(explained(libc::ECANCELED).exit, Exit::Failed);
         assert!(explained(libc::EAGAIN).hint.unwrap().contains("TasksMax"));
         assert_eq!(explained(libc::EMFILE).exit, Exit::Machine);
-        assert_eq!(explained(libc::EIO).exit, Exit::DataFolder);
+        assert_eq!(explained(libc::EIO).exit, Exit::DataDirectory);
     }
 }

@@ -10,7 +10,7 @@ use std::path::{Component, Path, PathBuf};
 use super::mounts::Mounts;
 use super::numa::HostMemory;
 
-/// Names the folder in which `proc` and `sys` are looked for, in place of `/`.
+/// Names the directory in which `proc` and `sys` are looked for, in place of `/`.
 pub(crate) const ROOT_VARIABLE: &str = "CHRONIK_CGROUP_ROOT";
 
 /// Where control groups are mounted by convention. Some sandboxes do not list the mount.
@@ -31,7 +31,7 @@ pub(crate) struct Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Quota(pub u64);
 
-/// The folder in which `proc` and `sys` are, given the value of [`ROOT_VARIABLE`].
+/// The directory in which `proc` and `sys` are, given the value of [`ROOT_VARIABLE`].
 pub(crate) fn root(variable: Option<&String>) -> &Path {
     variable.filter(|root| !root.is_empty()).map_or(Path::new("/"), Path::new)
 }
@@ -39,10 +39,12 @@ pub(crate) fn root(variable: Option<&String>) -> &Path {
 impl Limits {
     pub(crate) fn read(root: &Path) -> Limits {
         let (mounts, groups) = (Mounts::read(root), text(&root.join("proc/self/cgroup")));
-        let folders = |controller| folders(root, &mounts, &groups, controller).into_iter();
+        let directories = |controller| directories(root, &mounts, &groups, controller).into_iter();
         Limits {
-            cpu: folders("cpu").filter_map(|folder| quota(&folder)).min(),
-            memory_bytes: folders("memory").filter_map(|folder| memory_bytes(&folder)).min(),
+            cpu: directories("cpu").filter_map(|directory| quota(&directory)).min(),
+            memory_bytes: directories("memory")
+                .filter_map(|directory| memory_bytes(&directory))
+                .min(),
             host_memory_bytes: HostMemory::find(root).total_bytes(),
         }
     }
@@ -51,8 +53,8 @@ impl Limits {
 /// The groups that limit this process's memory, each with its limit.
 pub(super) fn memory_groups(root: &Path) -> Vec<(PathBuf, u64)> {
     let groups = text(&root.join("proc/self/cgroup"));
-    let all = folders(root, &Mounts::read(root), &groups, "memory").into_iter();
-    all.filter_map(|folder| memory_bytes(&folder).map(|bytes| (folder, bytes))).collect()
+    let all = directories(root, &Mounts::read(root), &groups, "memory").into_iter();
+    all.filter_map(|directory| memory_bytes(&directory).map(|bytes| (directory, bytes))).collect()
 }
 
 pub(super) fn meminfo_bytes(meminfo: &str, name: &str) -> Option<u64> {
@@ -78,9 +80,9 @@ impl fmt::Display for Quota {
     }
 }
 
-/// The folders of this process's group and of all groups above it, in each hierarchy that may have
+/// The directories of this process's group and of all groups above it, in each hierarchy that may have
 /// the controller. `groups` is the text of `/proc/self/cgroup`.
-fn folders(root: &Path, mounts: &Mounts, groups: &str, controller: &str) -> Vec<PathBuf> {
+fn directories(root: &Path, mounts: &Mounts, groups: &str, controller: &str) -> Vec<PathBuf> {
     let usual = Path::new(USUAL_POINT);
     let mut found = Vec::new();
     for (kind, name, usual) in
@@ -99,7 +101,7 @@ fn folders(root: &Path, mounts: &Mounts, groups: &str, controller: &str) -> Vec<
             places.push((Path::new("/"), &usual));
         }
         for (mounted, point) in places {
-            // A group outside the mounted part has no folder, and those inside do not limit it.
+            // A group outside the mounted part has no directory, and those inside do not limit it.
             let Ok(below) = group.strip_prefix(mounted) else { continue };
             if below.components().all(|part| part != Component::ParentDir) {
                 let point = root.join(point.strip_prefix("/").unwrap_or(point));
@@ -112,9 +114,9 @@ fn folders(root: &Path, mounts: &Mounts, groups: &str, controller: &str) -> Vec<
 
 /// `cpu.max` has the quota and the period, where the quota may be `max`. In version 1 each has a
 /// file, and the quota may be -1.
-fn quota(folder: &Path) -> Option<Quota> {
+fn quota(directory: &Path) -> Option<Quota> {
     let texts =
-        ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"].map(|it| text(&folder.join(it)));
+        ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"].map(|it| text(&directory.join(it)));
     let mut words = texts.iter().flat_map(|text| text.split_whitespace());
     let (quota_us, period_us) = (positive(words.next()?)?, positive(words.next()?)?);
     Some(Quota(quota_us.saturating_mul(1000).div_ceil(period_us)))
@@ -122,10 +124,10 @@ fn quota(folder: &Path) -> Option<Quota> {
 
 /// Above `memory.high` the kernel stalls the process. In version 1, `memory.stat` also has the limit
 /// of groups that the container cannot see.
-fn memory_bytes(folder: &Path) -> Option<u64> {
+fn memory_bytes(directory: &Path) -> Option<u64> {
     let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
-    let own = files.map(|file| positive(&text(&folder.join(file))));
-    let stat = text(&folder.join("memory.stat"));
+    let own = files.map(|file| positive(&text(&directory.join(file))));
+    let stat = text(&directory.join("memory.stat"));
     let above =
         stat.lines().find_map(|it| positive(it.strip_prefix("hierarchical_memory_limit ")?));
     own.into_iter().chain([above]).flatten().filter(|bytes| *bytes < UNLIMITED_BYTES).min()

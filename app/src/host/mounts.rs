@@ -10,7 +10,7 @@ pub(crate) struct Mounts(Vec<Mount>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mount {
-    /// The folder of the file system that appears at `point`.
+    /// The directory of the file system that appears at `point`.
     pub root: PathBuf,
     pub point: PathBuf,
     /// The type of the file system.
@@ -56,7 +56,7 @@ impl Mounts {
 }
 
 impl Mount {
-    /// The mount that holds a file or folder.
+    /// The mount that holds a file or directory.
     pub(crate) fn of(path: &Path) -> Option<Mount> {
         let path = path.canonicalize().unwrap_or_else(|_| path.to_path_buf());
         Mounts::read(Path::new("/")).holding(&path).cloned()
@@ -113,9 +113,10 @@ mod tests {
                           half a line\n";
 
     #[test]
-    fn the_mount_with_the_longest_point_holds_the_folder() {
+    fn the_mount_with_the_longest_point_holds_the_directory() {
         let mounts = Mounts::parse(MOUNTS);
-        let kind = |folder: &str| mounts.holding(Path::new(folder)).map(|it| it.kind.as_str());
+        let kind =
+            |directory: &str| mounts.holding(Path::new(directory)).map(|it| it.kind.as_str());
         assert_eq!(kind("/var/lib/chronik"), Some("ext4"));
         assert_eq!(kind("/srv/chronik"), Some("xfs"));
         assert_eq!(kind("/srv/cache/chronik"), Some("tmpfs"));

@@ -134,9 +134,9 @@ mod tests {
 
     #[test]
     fn a_path_that_exists_means_itself() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for name in ["$HOME", "$DISK", "a # 1", "a\\ b"] {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             std::fs::create_dir(&path).unwrap();
             assert_eq!(meant(path.to_str().unwrap()), path);
             assert_eq!(check(&path), Ok(()));

@@ -66,7 +66,7 @@ pub(super) fn check_private(path: &Path) -> Result<(), String> {
 }
 
 /// Kubernetes and Docker mount secrets read-only and readable by all users of the container, and
-/// `chmod` cannot change that. `ProtectSystem` makes a service's view of the system's folders
+/// `chmod` cannot change that. `ProtectSystem` makes a service's view of the system's directories
 /// read-only too, but every user of the machine can read those.
 fn is_for_secrets(mount: &Mount, is_service: bool) -> bool {
     let is_of_system = ["/", "/etc", "/usr"].iter().any(|it| mount.point == Path::new(it));

@@ -32,8 +32,8 @@ impl Stores {
     ) -> Option<Stores> {
         let (certificates, key) = match keystore.clone()? {
             // A TLS secret of Kubernetes.
-            folder if folder.is_dir() => {
-                (folder.join("tls.crt"), key.clone().or(Some(folder.join("tls.key"))))
+            directory if directory.is_dir() => {
+                (directory.join("tls.crt"), key.clone().or(Some(directory.join("tls.key"))))
             }
             file => (file, key.clone()),
         };

@@ -1,7 +1,7 @@
-//! The discovery protocol of etcd: nodes write their addresses into a folder of a public etcd server. For
+//! The discovery protocol of etcd: nodes write their addresses into a directory of a public etcd server. For
 //! development.
 //!
-//! The URL names the folder, and `_config/size` in it says how many nodes found the cluster. The server orders the
+//! The URL names the directory, and `_config/size` in it says how many nodes found the cluster. The server orders the
 //! entries by their creation, so all nodes agree on who the first ones are. An entry keeps its place when its node
 //! writes it again.
 
@@ -19,7 +19,7 @@ use crate::encoded;
 /// The server's answer to the creation of an entry that exists.
 const PRECONDITION_FAILED: u16 = 412;
 
-/// A node's entry in the folder.
+/// A node's entry in the directory.
 pub struct Enrolment {
     client: Client,
     url: String,
@@ -48,7 +48,7 @@ impl Enrolment {
 
     /// Writes this node's address, and reads the others'.
     pub async fn renew(&self, shard: &Shard) -> io::Result<Roll> {
-        // Without it, this is not the folder of a cluster, and nothing must be written there.
+        // Without it, this is not the directory of a cluster, and nothing must be written there.
         self.size(shard).await?;
         if !self.write(shard, "prevExist=false").await? {
             self.write(shard, "prevExist=true").await?;
@@ -92,7 +92,7 @@ impl Enrolment {
     }
 }
 
-fn roll(folder: &Value, own: &str, size: u16) -> Roll {
+fn roll(directory: &Value, own: &str, size: u16) -> Roll {
     let entry = |node: &Value| {
         let name = node["key"].as_str()?.rsplit('/').next()?;
         let address = node["value"].as_str()?.split_once("://")?.1;
@@ -100,7 +100,7 @@ fn roll(folder: &Value, own: &str, size: u16) -> Roll {
         // The server hides entries that begin so; an imitation may not.
         (!name.starts_with('_')).then(|| (created, name.to_owned(), address.to_owned()))
     };
-    let entries = folder["node"]["nodes"].as_array().into_iter().flatten().filter_map(entry);
+    let entries = directory["node"]["nodes"].as_array().into_iter().flatten().filter_map(entry);
     let first: Vec<_> = BTreeSet::from_iter(entries).into_iter().take(size.into()).collect();
     let is_first = first.iter().any(|(_, name, _)| name == own);
     Roll { size, is_first, first: first.into_iter().map(|(_, _, address)| address).collect() }
@@ -119,10 +119,14 @@ mod tests {
             })
         };
         let entries = [entry("b", 5), entry("a", 9), entry("c", 7)];
-        let folder = serde_json::json!({"action": "get", "node": {"dir": true, "nodes": entries}});
+        let directory =
+            serde_json::json!({"action": "get", "node": {"dir": true, "nodes": entries}});
         let first = BTreeSet::from(["host-b:9093".to_owned(), "host-c:9093".to_owned()]);
-        assert_eq!(roll(&folder, "c", 2), Roll { size: 2, first: first.clone(), is_first: true });
-        assert_eq!(roll(&folder, "a", 2), Roll { size: 2, first, is_first: false });
+        assert_eq!(
+            roll(&directory, "c", 2),
+            Roll { size: 2, first: first.clone(), is_first: true }
+        );
+        assert_eq!(roll(&directory, "a", 2), Roll { size: 2, first, is_first: false });
         let empty = serde_json::json!({"action": "get", "node": {"dir": true}});
         assert_eq!(roll(&empty, "a", 2), Roll { size: 2, first: BTreeSet::new(), is_first: false });
     }

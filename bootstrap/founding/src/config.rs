@@ -32,7 +32,7 @@ pub struct Config {
     /// Distinguishes clusters that can reach each other.
     pub cluster_name: String,
     pub node: NodeId,
-    /// The UUID of this node's data folder, which must be durable already.
+    /// The UUID of this node's data directory, which must be durable already.
     pub uuid: Uuid,
     pub founders: Founders,
     /// The nodes that are known beforehand, including this one: all founding members if they are

@@ -166,7 +166,7 @@ pub enum StartError {
         "the file `founding` belongs to another data directory: restore the directory from a backup of \
          one node, or move it aside and start with an empty one"
     )]
-    OtherFolder,
+    OtherDirectory,
     #[error(
         "this node voted in the founding of a cluster with the peers {voted}, and [[peers]] is now \
          {configured}: set the former list again on every node until the cluster is founded, and \
@@ -186,7 +186,7 @@ pub enum StartError {
 }
 
 impl Founding {
-    /// Starts with the contents of the file `founding` in the data folder, if it exists.
+    /// Starts with the contents of the file `founding` in the data directory, if it exists.
     pub fn start(
         config: Config,
         stored: Option<Stored>,
@@ -579,12 +579,12 @@ impl Founding {
     }
 }
 
-/// Checks that node, data folder and list of peers are those with which the node has voted.
+/// Checks that node, data directory and list of peers are those with which the node has voted.
 fn check_stored(config: &Config, stored: &Stored) -> Result<(), StartError> {
     let (voted, configured) = (stored.list, config.list());
     let has_voted = stored.promised != Ballot::default();
     if stored.uuid != config.uuid {
-        return Err(StartError::OtherFolder);
+        return Err(StartError::OtherDirectory);
     }
     if stored.node != config.node {
         return Err(StartError::OtherNode { voted: stored.node, configured: config.node });

@@ -1,6 +1,6 @@
 //! The durable state of a node in a founding.
 //!
-//! It is stored in the file `founding` of the data folder, which is replaced atomically and exists
+//! It is stored in the file `founding` of the data directory, which is replaced atomically and exists
 //! from the first vote on. A node that has never voted can be started again with another id.
 
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ use wal::NodeId;
 #[derive(Clone, Debug)]
 pub struct Member {
     pub node: NodeId,
-    /// Of its data folder. This is what tells nodes apart.
+    /// Of its data directory. This is what tells nodes apart.
     pub uuid: Uuid,
     /// When this life began, by the node's own clock in milliseconds. The later life counts.
     pub life: u64,

@@ -1,4 +1,4 @@
-//! Why a migration has failed, and which release opens the folder then.
+//! Why a migration has failed, and which release opens the directory then.
 //!
 //! Plain values.
 

@@ -1,15 +1,15 @@
-//! Brings the data folder of release 444127c to the formats of today. No other code reads its formats.
+//! Brings the data directory of release 444127c to the formats of today. No other code reads its formats.
 //!
 //! Everything new is made beside the old: the next generation of the write-ahead logs, a snapshot of the
-//! metadata, and a folder for each replica with second names of its segments. The old release ignores
+//! metadata, and a directory for each replica with second names of its segments. The old release ignores
 //! all of that. Replacing the file `layout` then switches to it, and the old files are removed. So at
-//! every moment one of the two releases opens the folder whole. FORMAT.md has the steps and the old bytes.
+//! every moment one of the two releases opens the directory whole. FORMAT.md has the steps and the old bytes.
 //!
-//! Runs on one shard, before any log is open. The caller holds the lock of the data folder.
+//! Runs on one shard, before any log is open. The caller holds the lock of the data directory.
 
 mod checkpoint;
+mod directories;
 mod error;
-mod folders;
 mod logs;
 mod map;
 mod metadata;
@@ -28,10 +28,10 @@ use wal::WalOptions;
 pub use error::{Cause, MigrationError};
 use old_log::{Format, OldLog};
 
-/// The file in the data folder that says that a migration has begun and has not ended.
+/// The file in the data directory that says that a migration has begun and has not ended.
 const MARK: &str = "migration";
 
-/// The node whose folder is migrated.
+/// The node whose directory is migrated.
 #[derive(Clone, Copy, Debug)]
 pub struct Node {
     /// As a member of its cluster of one.
@@ -42,12 +42,12 @@ pub struct Node {
     pub wal: WalOptions,
 }
 
-/// Whether the logs of a data folder are those of release 444127c. Changes nothing.
+/// Whether the logs of a data directory are those of release 444127c. Changes nothing.
 pub async fn is_needed(data: &Dir, layout: &Layout) -> std::io::Result<bool> {
     Ok(old_log::format_of(data, layout).await? == Some(Format::Old))
 }
 
-/// Migrates the folder if that is needed, or ends a migration that has switched. Returns the layout that
+/// Migrates the directory if that is needed, or ends a migration that has switched. Returns the layout that
 /// counts from now on.
 pub fn run<'a>(
     shard: &'a Shard,
@@ -96,7 +96,7 @@ async fn migrate(
 /// Makes everything that the next generation needs durable, and changes nothing that the old release uses.
 async fn prepare(shard: &Shard, data: &Dir, layout: Layout, node: Node) -> Result<Layout, Cause> {
     undo(shard, data, layout).await?;
-    folders::require_old(data).await?;
+    directories::require_old(data).await?;
     let mut old = Vec::new();
     for number in (0..layout.shards).map(ShardId) {
         let log = OldLog::read(data, &layout, number).await?;
@@ -110,7 +110,7 @@ async fn prepare(shard: &Shard, data: &Dir, layout: Layout, node: Node) -> Resul
     let mut checkpoints = BTreeMap::new();
     if let Some(metadata) = &metadata {
         metadata.store(data).await?;
-        checkpoints = folders::convert_all(shard, data, &old, metadata).await?;
+        checkpoints = directories::convert_all(shard, data, &old, metadata).await?;
         checkpoints.insert(META_OWNER, metadata.checkpoint());
     }
     let next = layout.begin_next(data, layout.shards).await?;
@@ -125,7 +125,7 @@ async fn prepare(shard: &Shard, data: &Dir, layout: Layout, node: Node) -> Resul
 async fn undo(shard: &Shard, data: &Dir, layout: Layout) -> Result<(), Cause> {
     if data.exists(MARK).await? {
         layout.begin_next(data, layout.shards).await?;
-        folders::remove(shard, data, folders::Which::New).await?;
+        directories::remove(shard, data, directories::Which::New).await?;
         remove_mark(data).await?;
     }
     Ok(())
@@ -136,7 +136,7 @@ async fn remove_old(shard: &Shard, data: &Dir) -> Result<(), Cause> {
     if data.exists(MARK).await? {
         let snapshot = data.read(MARK).await?;
         metadata::remove_before(data, &String::from_utf8_lossy(&snapshot)).await?;
-        folders::remove(shard, data, folders::Which::Old).await?;
+        directories::remove(shard, data, directories::Which::Old).await?;
         remove_mark(data).await?;
     }
     Ok(())

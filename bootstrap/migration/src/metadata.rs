@@ -16,9 +16,9 @@ use wal::{FieldError, Fields, HardState, Index, ReplicaId};
 use crate::checkpoint::Checkpoint;
 use crate::error::{unseal, Cause, Malformed};
 use crate::old_log::OldLog;
-use crate::{folders, Node};
+use crate::{directories, Node};
 
-const FOLDER: &str = "meta";
+const DIRECTORY: &str = "meta";
 const MAGIC: &[u8] = b"CHRMETA\n";
 /// Version and kind of the old command `Found`.
 const FOUND: &[u8] = &[1, 1];
@@ -50,7 +50,7 @@ pub(crate) async fn convert(
     let mut state = State::new();
     if !checkpoint.application.is_empty() {
         let name = String::from_utf8_lossy(&checkpoint.application);
-        let old = data.open_subdir(FOLDER).await?.read(&name).await?;
+        let old = data.open_subdir(DIRECTORY).await?.read(&name).await?;
         let new =
             snapshot(&old, node.member).map_err(|error| damaged(&format!("{name}: {error}")))?;
         state = State::restore(&new).map_err(|error| damaged(&error))?;
@@ -85,7 +85,7 @@ impl Metadata {
 
     /// Makes the snapshot durable.
     pub(crate) async fn store(&self, data: &Dir) -> io::Result<()> {
-        data.make_subdir(FOLDER).await?.replace(&self.file_name(), &self.state.snapshot()).await
+        data.make_subdir(DIRECTORY).await?.replace(&self.file_name(), &self.state.snapshot()).await
     }
 
     /// The checkpoint that names the snapshot.
@@ -98,13 +98,13 @@ impl Metadata {
 
 /// Removes the snapshots that are older than the one with this name.
 pub(crate) async fn remove_before(data: &Dir, name: &str) -> io::Result<()> {
-    let Some(folder) = folders::existing(data, &[FOLDER]).await? else { return Ok(()) };
-    for entry in folder.list().await? {
+    let Some(directory) = directories::existing(data, &[DIRECTORY]).await? else { return Ok(()) };
+    for entry in directory.list().await? {
         if entry.name.ends_with(".snapshot") && entry.name.as_str() < name {
-            folder.unlink(&entry.name).await?;
+            directory.unlink(&entry.name).await?;
         }
     }
-    folder.sync().await
+    directory.sync().await
 }
 
 fn apply(

@@ -11,7 +11,7 @@ use std::io;
 
 use bytes::Bytes;
 use rt::{Dir, File, FileOptions, ShardId};
-use wal::layout::{Layout, WAL_FOLDER};
+use wal::layout::{Layout, WAL_DIRECTORY};
 use wal::{Identity, Owner};
 
 use crate::error::Cause;
@@ -32,7 +32,7 @@ pub(crate) enum Format {
 /// What the first intact header says; none if there is none.
 pub(crate) async fn format_of(data: &Dir, layout: &Layout) -> io::Result<Option<Format>> {
     for shard in (0..layout.shards).map(ShardId) {
-        let Some(dir) = folder(data, layout, shard).await? else { continue };
+        let Some(dir) = directory(data, layout, shard).await? else { continue };
         let is_log = |name: &str| name.ends_with(".wal") || name == REACHED;
         for entry in dir.list().await?.iter().filter(|it| !it.is_dir && is_log(&it.name)) {
             // If it cannot be read, whoever opens the log says so.
@@ -45,9 +45,9 @@ pub(crate) async fn format_of(data: &Dir, layout: &Layout) -> io::Result<Option<
     Ok(None)
 }
 
-async fn folder(data: &Dir, layout: &Layout, shard: ShardId) -> io::Result<Option<Dir>> {
+async fn directory(data: &Dir, layout: &Layout, shard: ShardId) -> io::Result<Option<Dir>> {
     let (generation, shard) = (layout.generation.to_string(), shard.0.to_string());
-    crate::folders::existing(data, &[WAL_FOLDER, &generation, &shard]).await
+    crate::directories::existing(data, &[WAL_DIRECTORY, &generation, &shard]).await
 }
 
 async fn first_block(dir: &Dir, name: &str) -> io::Result<(File, Bytes)> {
@@ -77,7 +77,7 @@ type Faults = Vec<(u64, String)>;
 
 impl OldLog {
     pub(crate) async fn read(data: &Dir, layout: &Layout, shard: ShardId) -> Result<OldLog, Cause> {
-        let dir = folder(data, layout, shard).await?;
+        let dir = directory(data, layout, shard).await?;
         let mut log = OldLog { shard, replicas: BTreeMap::new(), dir, files: Vec::new() };
         let Some(dir) = log.dir.clone() else { return Ok(log) };
         let mut faults = Faults::new();

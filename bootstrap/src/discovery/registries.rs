@@ -93,7 +93,7 @@ impl Enrolled {
         own: &Own<'_>,
         reason: &Reason,
     ) -> Enrolled {
-        // A node that has lost its data folder keeps its place among the first.
+        // A node that has lost its data directory keeps its place among the first.
         let name = format!("node{}", own.peer.node);
         let enrolment = Enrolment::new(url, name, own.address());
         loop {

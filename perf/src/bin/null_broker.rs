@@ -60,8 +60,8 @@ fn main() -> ExitCode {
     let partitions: i32 = *matches.get_one("partitions").expect("it has a default");
     let delay_us: u64 = *matches.get_one("delay-us").expect("it has a default");
     let when = match matches.get_one::<PathBuf>("durable") {
-        Some(folder) => {
-            When::Durable { folder: folder.clone(), writes_twice: matches.get_flag("twice") }
+        Some(directory) => {
+            When::Durable { directory: directory.clone(), writes_twice: matches.get_flag("twice") }
         }
         None => When::After(Duration::from_micros(delay_us)),
     };

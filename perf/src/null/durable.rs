@@ -89,8 +89,8 @@ mod tests {
 
     #[test]
     fn frames_stand_together_in_whole_blocks_and_the_file_is_written_over() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         let mut log = Log::create(&path).unwrap();
         log.gather(&[1; 3000]);
         log.gather(&[2; 3000]);

@@ -34,8 +34,8 @@ use crate::frames::Frames;
 pub enum When {
     /// So long after it was read; requests do not wait for the answers before them.
     After(Duration),
-    /// A Produce when its bytes are durable in a file in this folder.
-    Durable { folder: PathBuf, writes_twice: bool },
+    /// A Produce when its bytes are durable in a file in this directory.
+    Durable { directory: PathBuf, writes_twice: bool },
 }
 
 /// What the connections share: the partitions of the topics that somebody created.
@@ -70,8 +70,8 @@ pub fn serve(listener: TcpListener, default_partitions: i32, when: &When) -> io:
         thread::spawn(move || {
             let served = stream.set_nodelay(true).and_then(|()| match when {
                 When::After(delay) => serve_connection(stream, &topics, port, delay),
-                When::Durable { folder, writes_twice } => {
-                    let path = folder.join(format!("connection-{number}"));
+                When::Durable { directory, writes_twice } => {
+                    let path = directory.join(format!("connection-{number}"));
                     let mut log = None;
                     let spare = || logs.lock().expect("no holder panics").pop();
                     let open = || spare().map_or_else(|| Log::create(&path), Ok);

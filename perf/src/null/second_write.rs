@@ -71,10 +71,10 @@ mod tests {
 
     #[test]
     fn it_writes_as_much_as_the_log_and_leaves_no_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut second = SecondWrite::start(&folder.path().join("copy")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let mut second = SecondWrite::start(&directory.path().join("copy")).unwrap();
         (0..100).for_each(|_| second.follow(100 << 10).unwrap());
         assert_eq!(second.finish().unwrap(), 9 << 20);
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 }

@@ -24,7 +24,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts three brokers with empty data folders, and waits until they are one cluster at rest.
+    /// Starts three brokers with empty data directories, and waits until they are one cluster at rest.
     pub(crate) fn settled(turn: &Turn<'_>, extra: &[&str]) -> Result<Cluster, PerfError> {
         Cluster::settled_with(turn.subject, [turn.tools; NODES], extra)
     }
@@ -38,7 +38,7 @@ impl Cluster {
         Cluster::begun(subject, tools, extra)?.settle()
     }
 
-    /// Starts three brokers with empty data folders, and returns at once.
+    /// Starts three brokers with empty data directories, and returns at once.
     pub(crate) fn begun(
         subject: Subject,
         tools: [&Tools; NODES],

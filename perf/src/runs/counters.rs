@@ -70,7 +70,7 @@ pub(crate) fn with_callgrind(tools: &Tools) -> Tools {
 }
 
 /// The instructions and allocations of such a broker while `load` runs. The profile stays in the
-/// work folder as `callgrind.1`, for `callgrind_annotate`.
+/// work directory as `callgrind.1`, for `callgrind_annotate`.
 pub(crate) fn of_callgrind(
     tools: &Tools,
     pid: u32,

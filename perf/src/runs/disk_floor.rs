@@ -13,15 +13,15 @@ use super::lab::Turn;
 use crate::error::PerfError;
 use crate::null::durable::Log;
 
-/// The sorted latencies of records of 1 KB, one in each `interval`. The logs are made in `folder`.
+/// The sorted latencies of records of 1 KB, one in each `interval`. The logs are made in `directory`.
 pub(crate) fn latencies(
-    folder: &Path,
+    directory: &Path,
     records: u32,
     interval: Duration,
 ) -> io::Result<Vec<Duration>> {
     let shards = thread::available_parallelism()?.get();
-    fs::create_dir_all(folder)?;
-    let (path, mut logs) = (folder.join("floor"), Vec::new());
+    fs::create_dir_all(directory)?;
+    let (path, mut logs) = (directory.join("floor"), Vec::new());
     for _ in 0..NODES * shards {
         logs.push(Log::create(&path)?);
         fs::remove_file(&path)?;

@@ -31,15 +31,15 @@ pub(super) fn java(tools: &Tools, flags: &[&str]) -> Result<Command, PerfError> 
     Ok(command)
 }
 
-/// Writes the configuration of a node that is broker and controller, and formats its log folder.
+/// Writes the configuration of a node that is broker and controller, and formats its log directory.
 /// The node removes the files of a deleted topic at once, and not during another subject's turn.
 pub(crate) fn format(
     tools: &Tools,
-    folder: &Path,
+    directory: &Path,
     seat: &Seat,
     flush: bool,
 ) -> Result<(), PerfError> {
-    let (port, controller, data) = (seat.port(), seat.peer_port(), folder.join("data"));
+    let (port, controller, data) = (seat.port(), seat.peer_port(), directory.join("data"));
     let host = seat.host();
     let replicas = seat.nodes().min(3);
     let in_sync = replicas / 2 + 1;
@@ -70,7 +70,7 @@ pub(crate) fn format(
     if flush {
         text.push_str("log.flush.interval.messages=1\n");
     }
-    let properties = folder.join("server.properties");
+    let properties = directory.join("server.properties");
     fs::write(&properties, text).map_err(PerfError::io(properties.display().to_string()))?;
     let mut command = java(tools, &["-Xmx256M", "-XX:+UseSerialGC"])?;
     command.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"]).arg(&properties);
@@ -78,7 +78,7 @@ pub(crate) fn format(
 }
 
 /// The broker, with what `kafka-server-start.sh` gives it.
-pub(crate) fn broker(tools: &Tools, folder: &Path) -> Result<Command, PerfError> {
+pub(crate) fn broker(tools: &Tools, directory: &Path) -> Result<Command, PerfError> {
     let flags = [
         "-Xmx1G",
         "-Xms1G",
@@ -89,7 +89,7 @@ pub(crate) fn broker(tools: &Tools, folder: &Path) -> Result<Command, PerfError>
         "-XX:+ExplicitGCInvokesConcurrent",
     ];
     let mut command = java(tools, &flags)?;
-    command.arg("kafka.Kafka").arg(folder.join("server.properties"));
+    command.arg("kafka.Kafka").arg(directory.join("server.properties"));
     Ok(command)
 }
 

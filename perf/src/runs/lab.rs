@@ -11,7 +11,7 @@ use super::stage::Stage;
 use super::subject::{Running, Subject};
 use crate::error::PerfError;
 
-/// Programs and folders. Those of this crate lie beside the running one.
+/// Programs and directories. Those of this crate lie beside the running one.
 #[derive(Debug, Clone)]
 pub struct Tools {
     pub server: PathBuf,
@@ -22,9 +22,9 @@ pub struct Tools {
     pub null_broker: PathBuf,
     pub loadgen: PathBuf,
     pub native_producer: PathBuf,
-    /// The folder of Kafka's jars.
+    /// The directory of Kafka's jars.
     pub kafka_lib: Option<PathBuf>,
-    /// Data folders of the brokers are made in here.
+    /// Data directories of the brokers are made in here.
     pub work: PathBuf,
 }
 
@@ -112,7 +112,7 @@ impl Turn<'_> {
         json_of(&mut command, &[0])
     }
 
-    /// Keeps a command for the record. Where the work folder lies is nobody's business: `WORK`.
+    /// Keeps a command for the record. Where the work directory lies is nobody's business: `WORK`.
     pub(crate) fn note<T: AsRef<str>>(&mut self, program: &str, arguments: &[T]) {
         let arguments: Vec<&str> = arguments.iter().map(AsRef::as_ref).collect();
         let line = format!("{program} {}", arguments.join(" "));

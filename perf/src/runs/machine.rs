@@ -12,7 +12,7 @@ pub struct Machine {
     pub cores: usize,
     pub memory_gib: u64,
     pub kernel: String,
-    /// Of the folder that holds the brokers' data.
+    /// Of the directory that holds the brokers' data.
     pub file_system: String,
 }
 
@@ -42,16 +42,16 @@ impl Machine {
     }
 }
 
-/// The type and device of the mount that holds a folder: the longest mount point above it wins.
-fn file_system(folder: &Path) -> String {
-    let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+/// The type and device of the mount that holds a directory: the longest mount point above it wins.
+fn file_system(directory: &Path) -> String {
+    let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     let mounts = mounts.lines().filter_map(|line| {
         let mut fields = line.split(' ');
         Some((fields.next()?, fields.next()?, fields.next()?))
     });
     mounts
-        .filter(|(_, point, _)| folder.starts_with(point))
+        .filter(|(_, point, _)| directory.starts_with(point))
         .max_by_key(|(_, point, _)| point.len())
         .map_or_else(|| "unknown".to_owned(), |(device, _, kind)| format!("{kind} on {device}"))
 }

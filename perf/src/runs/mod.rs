@@ -2,7 +2,7 @@
 //!
 //! A *subject* is a broker, or a cluster of three, under measurement, a *row* is one question to it, a *round* asks every
 //! subject of a row once, one after the other. `stage` keeps brokers and clients running
-//! between turns, so that they are warm. Raw results are appended to a folder as they come, so a
+//! between turns, so that they are warm. Raw results are appended to a directory as they come, so a
 //! table can be made from rounds that were run hours apart.
 
 pub mod cluster;

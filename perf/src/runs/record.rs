@@ -27,10 +27,10 @@ pub struct Record {
     pub figures: Figures,
 }
 
-/// The file of a row in a folder of results.
-pub fn append(folder: &Path, record: &Record) -> Result<(), PerfError> {
-    fs::create_dir_all(folder).map_err(PerfError::io(folder.display().to_string()))?;
-    let path = folder.join(format!("{}.jsonl", record.row));
+/// The file of a row in a directory of results.
+pub fn append(directory: &Path, record: &Record) -> Result<(), PerfError> {
+    fs::create_dir_all(directory).map_err(PerfError::io(directory.display().to_string()))?;
+    let path = directory.join(format!("{}.jsonl", record.row));
     let mut line = serde_json::to_string(record).expect("it has string keys");
     line.push('\n');
     File::options()
@@ -41,11 +41,11 @@ pub fn append(folder: &Path, record: &Record) -> Result<(), PerfError> {
         .map_err(PerfError::io(path.display().to_string()))
 }
 
-/// All records of a folder, by row, in the order they were made.
-pub(crate) fn load(folder: &Path) -> Result<Vec<Record>, PerfError> {
-    let what = || folder.display().to_string();
+/// All records of a directory, by row, in the order they were made.
+pub(crate) fn load(directory: &Path) -> Result<Vec<Record>, PerfError> {
+    let what = || directory.display().to_string();
     let mut records = Vec::new();
-    for entry in fs::read_dir(folder).map_err(PerfError::io(what()))? {
+    for entry in fs::read_dir(directory).map_err(PerfError::io(what()))? {
         let path = entry.map_err(PerfError::io(what()))?.path();
         if path.extension().is_none_or(|extension| extension != "jsonl") {
             continue;
@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn records_come_back_as_they_were_written() {
-        let folder = tempfile::tempdir().unwrap();
-        let machine = Machine::describe(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let machine = Machine::describe(directory.path());
         let record = |row: &str, started_ms| Record {
             row: row.to_owned(),
             subject: "null".to_owned(),
@@ -116,9 +116,9 @@ mod tests {
         };
         let records = [record("P1", 2), record("P2", 1), record("P2", 3)];
         for record in [2, 0, 1].map(|at| &records[at]) {
-            append(folder.path(), record).unwrap();
+            append(directory.path(), record).unwrap();
         }
-        let loaded = load(folder.path()).unwrap();
+        let loaded = load(directory.path()).unwrap();
         assert_eq!(loaded, records);
         assert_eq!(spread(&loaded, "P2", "null", "mb_s").unwrap().median, 3.0);
         assert_eq!(spread(&loaded, "P2", "kafka", "mb_s"), None);

@@ -123,10 +123,10 @@ pub fn effort(row: &Row, rounds: u32, scale: f64) -> (u32, f64) {
     }
 }
 
-/// Replaces the figures in `page` with the results in `folder`, and draws the plot beside it.
+/// Replaces the figures in `page` with the results in `directory`, and draws the plot beside it.
 /// Rows without results keep their figures.
-pub fn write(folder: &Path, page: &Path) -> Result<(), PerfError> {
-    let (records, picture) = (record::load(folder)?, page.with_extension("svg"));
+pub fn write(directory: &Path, page: &Path) -> Result<(), PerfError> {
+    let (records, picture) = (record::load(directory)?, page.with_extension("svg"));
     let failed = |path: &Path| PerfError::io(path.display().to_string());
     let text = fs::read_to_string(page).map_err(failed(page))?;
     let unmarked =
@@ -252,7 +252,12 @@ mod tests {
     use super::*;
     use crate::runs::machine::Machine;
 
-    fn append(folder: &Path, (row, subject): (&str, &str), commit: &str, figures: &[(&str, f64)]) {
+    fn append(
+        directory: &Path,
+        (row, subject): (&str, &str),
+        commit: &str,
+        figures: &[(&str, f64)],
+    ) {
         let record = Record {
             row: row.to_owned(),
             subject: subject.to_owned(),
@@ -260,22 +265,22 @@ mod tests {
             commit: commit.to_owned(),
             congestion: "cubic".to_owned(),
             scale: 1.0,
-            machine: Machine::describe(folder),
+            machine: Machine::describe(directory),
             commands: Vec::new(),
             figures: figures.iter().map(|(name, value)| (name.to_string(), *value)).collect(),
         };
-        record::append(folder, &record).unwrap();
+        record::append(directory, &record).unwrap();
     }
 
     #[test]
     fn rows_without_results_keep_their_figures_and_their_origin() {
-        let folder = tempfile::tempdir().unwrap();
-        let page = folder.path().join("page.md");
+        let directory = tempfile::tempdir().unwrap();
+        let page = directory.path().join("page.md");
         fs::write(&page, [BEGIN, "Commit a on a host.\n", END].concat()).unwrap();
         for (commit, row, mb_s) in
             [("b", "defaults", 11.0), ("c", "consumer", 22.0), ("d", "consumer", 33.0)]
         {
-            let results = folder.path().join(commit);
+            let results = directory.path().join(commit);
             append(&results, (row, "chronik"), commit, &[("mb_s", mb_s)]);
             write(&results, &page).unwrap();
         }
@@ -289,20 +294,25 @@ mod tests {
     #[test]
     fn the_manual_gets_the_figures_of_one_commit_and_keeps_its_text() {
         let manual = include_str!("../../../docs/performance.md");
-        let folder = tempfile::tempdir().unwrap();
-        let (folder, page) = (folder.path(), folder.path().join("page.md"));
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, page) = (directory.path(), directory.path().join("page.md"));
         fs::write(&page, manual).unwrap();
         for (ours, theirs) in [(200.0, 100.0), (202.0, 100.0)] {
-            append(folder, ("core-16-producers", "chronik"), "abc", &[("mb_s", ours)]);
+            append(directory, ("core-16-producers", "chronik"), "abc", &[("mb_s", ours)]);
             append(
-                folder,
+                directory,
                 ("core-16-producers", "kafka"),
                 "abc",
                 &[("mb_s", theirs), ("is_sustained", 0.0)],
             );
         }
-        append(folder, ("load-curve", "kafka"), "abc", &[("25_p50_ms", 1.0), ("50_p50_ms", 10.0)]);
-        write(folder, &page).unwrap();
+        append(
+            directory,
+            ("load-curve", "kafka"),
+            "abc",
+            &[("25_p50_ms", 1.0), ("50_p50_ms", 10.0)],
+        );
+        write(directory, &page).unwrap();
         let text = fs::read_to_string(&page).unwrap();
         assert!(
             text.contains("| 201 | 100 * | 2.01 (1.89 to 2.14) | `core-16-producers` | 2 |\n"),
@@ -311,12 +321,12 @@ mod tests {
         assert_eq!(text.matches(BEGIN).count(), TABLES.len() + 1);
         assert!(text.starts_with(manual.split_once(BEGIN).unwrap().0));
         assert!(text.ends_with(manual.rsplit_once(END).unwrap().1));
-        assert!(fs::read_to_string(folder.join("page.svg"))
+        assert!(fs::read_to_string(directory.join("page.svg"))
             .unwrap()
             .contains("85.0,290.0 170.0,180.0"));
 
-        append(folder, ("defaults", "chronik"), "def", &[("mb_s", 900.0)]);
-        assert!(write(folder, &page).unwrap_err().to_string().contains("one commit"));
+        append(directory, ("defaults", "chronik"), "def", &[("mb_s", 900.0)]);
+        assert!(write(directory, &page).unwrap_err().to_string().contains("one commit"));
         assert_eq!(fs::read_to_string(&page).unwrap(), text);
     }
 }

@@ -1,4 +1,4 @@
-//! Buckets for the rows of the backup: a folder, and a stand-in for S3 on the loopback interface.
+//! Buckets for the rows of the backup: a directory, and a stand-in for S3 on the loopback interface.
 //!
 //! The stand-in keeps its objects in memory and checks no signatures. It knows only the requests that Chronik
 //! sends. It delays each answer by a fixed time, and does not limit the bandwidth.
@@ -37,13 +37,13 @@ impl Access {
 }
 
 /// The bucket of the backend `local`. Dropping it removes the objects.
-pub(crate) struct Folder(PathBuf);
+pub(crate) struct Directory(PathBuf);
 
-impl Folder {
-    pub(crate) fn new(tools: &Tools) -> Result<Folder, PerfError> {
+impl Directory {
+    pub(crate) fn new(tools: &Tools) -> Result<Directory, PerfError> {
         let path = tools.work.join(format!("bucket-{}", std::process::id()));
         fs::create_dir(&path).map_err(PerfError::io(path.display().to_string()))?;
-        Ok(Folder(path))
+        Ok(Directory(path))
     }
 
     pub(crate) fn access(&self, tools: &Tools) -> Access {
@@ -60,7 +60,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for Directory {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

@@ -141,19 +141,19 @@ pub(crate) trait Brokers {
     }
 }
 
-/// A running broker, alone or in a cluster, with a data folder of its own. Dropping it kills the
-/// process and removes the folder.
+/// A running broker, alone or in a cluster, with a data directory of its own. Dropping it kills the
+/// process and removes the directory.
 pub(crate) struct Running {
     subject: Subject,
     tools: Tools,
     child: Child,
-    folder: PathBuf,
+    directory: PathBuf,
     seat: Seat,
     extra: Vec<String>,
 }
 
 impl Running {
-    /// Starts a broker with an empty data folder, and waits until it answers.
+    /// Starts a broker with an empty data directory, and waits until it answers.
     pub(crate) fn start(
         subject: Subject,
         tools: &Tools,
@@ -164,7 +164,7 @@ impl Running {
         Ok(running)
     }
 
-    /// Starts a broker with an empty data folder, and returns at once.
+    /// Starts a broker with an empty data directory, and returns at once.
     pub(crate) fn begin(
         subject: Subject,
         tools: &Tools,
@@ -172,15 +172,15 @@ impl Running {
         extra: &[&str],
     ) -> Result<Running, PerfError> {
         let name = format!("{subject}-{}-{}", std::process::id(), seat.node());
-        let folder = tools.work.join(name);
-        remove(&folder)?;
-        fs::create_dir_all(&folder).map_err(PerfError::io(folder.display().to_string()))?;
+        let directory = tools.work.join(name);
+        remove(&directory)?;
+        fs::create_dir_all(&directory).map_err(PerfError::io(directory.display().to_string()))?;
         let extra: Vec<String> = extra.iter().map(|text| text.to_string()).collect();
         if subject.is_kafka() {
-            kafka::format(tools, &folder, &seat, subject == Subject::KafkaFlush)?;
+            kafka::format(tools, &directory, &seat, subject == Subject::KafkaFlush)?;
         }
-        let child = spawn(subject, tools, &folder, &seat, &extra)?;
-        Ok(Running { subject, tools: tools.clone(), child, folder, seat, extra })
+        let child = spawn(subject, tools, &directory, &seat, &extra)?;
+        Ok(Running { subject, tools: tools.clone(), child, directory, seat, extra })
     }
 
     /// Starts a broker, and waits until it is at rest.
@@ -199,11 +199,11 @@ impl Running {
     }
 
     /// Where its records lie.
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
     }
 
-    /// Ends the process with a signal, and starts a new one on the same folder. Returns the time of
+    /// Ends the process with a signal, and starts a new one on the same directory. Returns the time of
     /// that start, without waiting for the process to be ready.
     pub(crate) fn restart(&mut self, signal: Signal) -> Result<Instant, PerfError> {
         self.end(signal)?;
@@ -230,7 +230,7 @@ impl Running {
 
     /// The file with all that its processes have printed.
     pub(crate) fn log_path(&self) -> PathBuf {
-        self.folder.join("log")
+        self.directory.join("log")
     }
 
     /// Deletes the log of a broker that has ended.
@@ -238,15 +238,15 @@ impl Running {
         fs::remove_file(self.log_path()).map_err(PerfError::io("the broker's log"))
     }
 
-    /// Deletes the data folder of a Chronik broker that has ended.
+    /// Deletes the data directory of a Chronik broker that has ended.
     pub(crate) fn lose_disk(&self) -> Result<(), PerfError> {
-        remove(&self.folder.join("data"))
+        remove(&self.directory.join("data"))
     }
 
-    /// Starts a new process on the folder of one that has ended. Returns the time of that start.
+    /// Starts a new process on the directory of one that has ended. Returns the time of that start.
     pub(crate) fn begin_again(&mut self) -> Result<Instant, PerfError> {
         let begin = Instant::now();
-        self.child = spawn(self.subject, &self.tools, &self.folder, &self.seat, &self.extra)?;
+        self.child = spawn(self.subject, &self.tools, &self.directory, &self.seat, &self.extra)?;
         Ok(begin)
     }
 
@@ -296,7 +296,7 @@ impl Drop for Running {
             thread::sleep(Duration::from_millis(20));
         }
         self.kill();
-        if let Err(error) = remove(&self.folder) {
+        if let Err(error) = remove(&self.directory) {
             eprintln!("warning: {error}");
         }
     }
@@ -305,7 +305,7 @@ impl Drop for Running {
 fn spawn(
     subject: Subject,
     tools: &Tools,
-    folder: &Path,
+    directory: &Path,
     seat: &Seat,
     extra: &[String],
 ) -> Result<Child, PerfError> {
@@ -317,7 +317,7 @@ fn spawn(
                 command.arg("--twice");
             }
             if subject != Subject::Null {
-                command.arg("--durable").arg(folder);
+                command.arg("--durable").arg(directory);
             }
             command
         }
@@ -329,7 +329,7 @@ fn spawn(
             let mut words = tools.server_prefix.iter().map(Path::new).chain([server]);
             let mut command = Command::new(words.next().expect("the server is among them"));
             command.args(words);
-            command.arg("standalone").arg("--data-dir").arg(folder.join("data"));
+            command.arg("standalone").arg("--data-dir").arg(directory.join("data"));
             if !extra.iter().any(|flag| flag == "--listeners") {
                 command.args([
                     "--bind-addr",
@@ -348,12 +348,12 @@ fn spawn(
             command.args(extra);
             command
         }
-        Subject::Kafka | Subject::KafkaFlush => kafka::broker(tools, folder)?,
+        Subject::Kafka | Subject::KafkaFlush => kafka::broker(tools, directory)?,
     };
     if let Some(namespace) = seat.namespace() {
         command = inside(namespace, &command);
     }
-    let log_path = folder.join("log");
+    let log_path = directory.join("log");
     let log = File::options().create(true).append(true).open(&log_path);
     let log = log.map_err(PerfError::io(log_path.display().to_string()))?;
     let errors = log.try_clone().map_err(PerfError::io("the broker's log"))?;
@@ -383,10 +383,10 @@ fn inside(namespace: &str, command: &Command) -> Command {
     inside
 }
 
-fn remove(folder: &Path) -> Result<(), PerfError> {
-    match fs::remove_dir_all(folder) {
+fn remove(directory: &Path) -> Result<(), PerfError> {
+    match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(PerfError::Io { what: folder.display().to_string(), error })
+            Err(PerfError::Io { what: directory.display().to_string(), error })
         }
         _ => Ok(()),
     }

@@ -1,4 +1,4 @@
-//! A folder of raw results as one page: a table per row, medians with their spread, ratios.
+//! A directory of raw results as one page: a table per row, medians with their spread, ratios.
 
 use std::fmt::Write;
 use std::fs;
@@ -11,8 +11,8 @@ use super::{paired, plot};
 use crate::error::PerfError;
 
 /// Writes `README.md` and a plot per row beside the raw results.
-pub fn write(folder: &Path) -> Result<(), PerfError> {
-    let mut records = record::load(folder)?;
+pub fn write(directory: &Path) -> Result<(), PerfError> {
+    let mut records = record::load(directory)?;
     // Raw results have the name by which their row was asked for, which may be its alias.
     for record in &mut records {
         if let Ok(row) = rows::row(&record.row) {
@@ -20,7 +20,7 @@ pub fn write(folder: &Path) -> Result<(), PerfError> {
         }
     }
     let write = |name: &str, text: &str| {
-        let path = folder.join(name);
+        let path = directory.join(name);
         fs::write(&path, text).map_err(PerfError::io(path.display().to_string()))
     };
     for row in ROWS.iter().filter(|row| measured(row, &records)) {
@@ -177,13 +177,13 @@ mod tests {
 
     #[test]
     fn results_under_an_alias_and_of_variants_are_in_the_table_of_their_row() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let by_alias = Record { row: "P2".to_owned(), ..record("chronik-epoll", 50.0) };
         for record in [by_alias, record("chronik", 100.0)] {
-            record::append(folder.path(), &record).unwrap();
+            record::append(directory.path(), &record).unwrap();
         }
-        write(folder.path()).unwrap();
-        let page = fs::read_to_string(folder.path().join("README.md")).unwrap();
+        write(directory.path()).unwrap();
+        let page = fs::read_to_string(directory.path().join("README.md")).unwrap();
         assert!(page.contains("| Chronik / Chronik on epoll | 2.00 |"), "{page}");
     }
 }

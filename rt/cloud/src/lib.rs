@@ -35,7 +35,7 @@ pub type Environment = BTreeMap<String, String>;
 /// The kind of store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Backend {
-    /// A folder.
+    /// A directory.
     #[default]
     Local,
     S3,
@@ -47,7 +47,7 @@ pub enum Backend {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Location {
     pub backend: Backend,
-    /// The folder of [`Backend::Local`].
+    /// The directory of [`Backend::Local`].
     pub path: Option<PathBuf>,
     pub bucket: Option<String>,
     pub endpoint: Option<String>,
@@ -76,7 +76,7 @@ pub struct Client {
     prefix: Path,
     url: String,
     /// Of the prefix, with the backend `local`.
-    folder: Option<PathBuf>,
+    directory: Option<PathBuf>,
     threads: Arc<Threads>,
 }
 
@@ -91,7 +91,7 @@ impl Client {
         let threads = Threads::start(threads).map_err(|error| {
             SettingsError(format!("the threads for the object store cannot be started: {error}"))
         })?;
-        let folder = (location.backend == Backend::Local).then(|| url.clone().into());
+        let directory = (location.backend == Backend::Local).then(|| url.clone().into());
         let with_checksums = match location.backend {
             Backend::S3 => {
                 Some((providers::with_checksums(location, environment)?, Arc::default()))
@@ -99,7 +99,7 @@ impl Client {
             _ => None,
         };
         let (progress, threads) = (ObjectProgress::default(), Arc::new(threads));
-        Ok(Client { store, lister, with_checksums, progress, prefix, url, folder, threads })
+        Ok(Client { store, lister, with_checksums, progress, prefix, url, directory, threads })
     }
 
     fn path(&self, key: &str) -> Path {
@@ -120,7 +120,7 @@ impl Objects for Client {
     }
 
     fn create(&self, _: &Shard, key: &str, pieces: Vec<Bytes>) -> ObjectRequest<()> {
-        let (path, folder) = (self.path(key), self.folder.clone());
+        let (path, directory) = (self.path(key), self.directory.clone());
         let checksums = self.with_checksums.clone();
         let asked = checksums.as_ref().filter(|(_, is_asked)| is_asked.load(Ordering::Relaxed));
         let store = asked.map_or(&self.store, |(store, _)| store).clone();
@@ -128,7 +128,7 @@ impl Objects for Client {
         options.extensions.insert(self.progress.clone());
         self.threads.run(async move {
             // The store meets the same error, and explains it.
-            let _ = folder.as_deref().map(providers::make_private);
+            let _ = directory.as_deref().map(providers::make_private);
             let payload = pieces.into_iter().collect();
             match store.put_opts(&path, payload, options).await {
                 Ok(_) => Ok(()),
@@ -147,7 +147,7 @@ impl Objects for Client {
 
     fn read(&self, _: &Shard, key: &str, range: Range<u64>) -> ObjectRequest<Bytes> {
         let (store, path, progress) = (self.store.clone(), self.path(key), self.progress.clone());
-        let is_local = self.folder.is_some();
+        let is_local = self.directory.is_some();
         self.threads.run(async move {
             let download = async {
                 let options =
@@ -175,14 +175,15 @@ impl Objects for Client {
         })
     }
 
-    fn list(&self, _: &Shard, folder: &str, after: &str) -> ObjectRequest<Vec<String>> {
-        let (lister, folder, after) = (self.lister.clone(), self.path(folder), after.to_owned());
+    fn list(&self, _: &Shard, directory: &str, after: &str) -> ObjectRequest<Vec<String>> {
+        let (lister, directory, after) =
+            (self.lister.clone(), self.path(directory), after.to_owned());
         let progress = self.progress.clone();
         self.threads.run(async move {
-            let (mut all, mut token) = lister.page(&folder, &after, None).await?;
+            let (mut all, mut token) = lister.page(&directory, &after, None).await?;
             while token.is_some() {
                 progress.advance();
-                let (names, next) = lister.page(&folder, &after, token).await?;
+                let (names, next) = lister.page(&directory, &after, token).await?;
                 all.extend(names);
                 token = next;
             }
@@ -193,18 +194,18 @@ impl Objects for Client {
     fn list_page(
         &self,
         _: &Shard,
-        folder: &str,
+        directory: &str,
         after: &str,
         token: Option<&str>,
     ) -> ObjectRequest<(Vec<String>, Option<String>)> {
-        let (lister, folder) = (self.lister.clone(), self.path(folder));
+        let (lister, directory) = (self.lister.clone(), self.path(directory));
         let (after, token) = (after.to_owned(), token.map(str::to_owned));
-        self.threads.run(async move { lister.page(&folder, &after, token).await })
+        self.threads.run(async move { lister.page(&directory, &after, token).await })
     }
 
     fn reporting_to(&self, progress: &ObjectProgress) -> Option<Arc<dyn Objects>> {
         let reporting = || Arc::new(Client { progress: progress.clone(), ..self.clone() }) as _;
-        self.folder.is_none().then(reporting)
+        self.directory.is_none().then(reporting)
     }
 
     fn delete(&self, _: &Shard, keys: Vec<String>) -> ObjectRequest<()> {

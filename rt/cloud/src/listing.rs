@@ -1,7 +1,7 @@
-//! Lists one page of a folder.
+//! Lists one page of a directory.
 //!
 //! Only the store's token continues a listing, because its names cannot: a page may have none, or only keys of other
-//! tools. Folder markers and keys in subfolders are left out.
+//! tools. Directory markers and keys in subdirectories are left out.
 
 use std::sync::Arc;
 
@@ -25,15 +25,16 @@ impl Lister {
     /// The names after `after`, and the token for the next page.
     pub(crate) async fn page(
         &self,
-        folder: &Path,
+        directory: &Path,
         after: &str,
         token: Option<String>,
     ) -> Result<(Vec<String>, Option<String>), ObjectError> {
-        let prefix = format!("{folder}/");
+        let prefix = format!("{directory}/");
         let listed = match self {
             Lister::Whole(store) => {
                 // With an offset, the store does not look up the earlier files.
-                let objects = store.list_with_offset(Some(folder), &folder.clone().join(after));
+                let objects =
+                    store.list_with_offset(Some(directory), &directory.clone().join(after));
                 objects.try_collect().await.map(|objects| (objects, None))
             }
             Lister::Paged { store, can_seek } => {

@@ -32,7 +32,7 @@ pub(crate) fn open(
     })?;
     let is_off = |name: &str| !environment.get(name).is_some_and(|it| is_true(it));
     let (scheme, (store, lister)) = match location.backend {
-        Backend::Local => return folder(location, &prefix),
+        Backend::Local => return directory(location, &prefix),
         Backend::S3 => ("s3", paged(s3(location, environment)?, is_off("AWS_S3_EXPRESS"))),
         Backend::Gcs => ("gs", paged(gcs(location, environment)?.build()?, true)),
         Backend::Azure => {
@@ -67,21 +67,21 @@ pub(crate) fn with_checksums(
     Ok(Arc::new(s3(location, &environment)?))
 }
 
-/// Creates the folder of a prefix so that only its owner can enter it. One that exists stays as it is.
-pub(crate) fn make_private(folder: &std::path::Path) -> std::io::Result<()> {
+/// Creates the directory of a prefix so that only its owner can enter it. One that exists stays as it is.
+pub(crate) fn make_private(directory: &std::path::Path) -> std::io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
-    if folder.is_dir() {
+    if directory.is_dir() {
         return Ok(());
     }
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    // The store syncs only the folders that it creates itself. Those further up may be closed to this user.
-    for parent in folder.ancestors().skip(1) {
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    // The store syncs only the directories that it creates itself. Those further up may be closed to this user.
+    for parent in directory.ancestors().skip(1) {
         let _ = std::fs::File::open(parent).and_then(|it| it.sync_all());
     }
     Ok(())
 }
 
-fn folder(location: &Location, prefix: &Path) -> Result<Opened, SettingsError> {
+fn directory(location: &Location, prefix: &Path) -> Result<Opened, SettingsError> {
     let unset = || SettingsError("object_store.path is not set: name a directory".to_owned());
     let path = location.path.as_ref().ok_or_else(unset)?;
     let unusable = |error: &dyn std::fmt::Display| {
@@ -90,7 +90,7 @@ fn folder(location: &Location, prefix: &Path) -> Result<Opened, SettingsError> {
     if path.to_string_lossy().contains("://") {
         return Err(unusable(&"it is a directory of this machine; for a bucket, set object_store.backend and object_store.bucket"));
     }
-    // The folder need not exist yet, and paths of the store have no `..`.
+    // The directory need not exist yet, and paths of the store have no `..`.
     let absolute = std::path::absolute(path).map_err(|error| unusable(&error))?;
     let real = absolute.ancestors().find_map(|existing| {
         Some(existing.canonicalize().ok()?.join(absolute.strip_prefix(existing).ok()?))

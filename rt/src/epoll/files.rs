@@ -4,7 +4,7 @@
 //! thread behind another shard, behind another disk, or behind reads. As with io_uring, calls that
 //! are in flight together complete in any order.
 //!
-//! A killed process keeps the lock on its data folder until the last of these threads has returned
+//! A killed process keeps the lock on its data directory until the last of these threads has returned
 //! from the kernel. So its successor cannot start while one of these writes is in flight.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -12,30 +12,30 @@ use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-/// Folders are nested less deeply than this. The limit ends the search if links form a cycle.
+/// Directories are nested less deeply than this. The limit ends the search if links form a cycle.
 const DEPTH_MAX: u32 = 12;
 
-/// Waits until no write of another process to the files below `folder` is in progress. The caller
+/// Waits until no write of another process to the files below `directory` is in progress. The caller
 /// has made sure that no process starts a new one.
 ///
-/// Changes nothing except modification times. Skips files and folders that this user may not write
+/// Changes nothing except modification times. Skips files and directories that this user may not write
 /// or search.
 ///
 /// # Errors
-/// If a folder cannot be read or a file cannot be opened.
-pub fn wait_for_writes_below(folder: &Path) -> io::Result<()> {
-    wait(folder, DEPTH_MAX)
+/// If a directory cannot be read or a file cannot be opened.
+pub fn wait_for_writes_below(directory: &Path) -> io::Result<()> {
+    wait(directory, DEPTH_MAX)
 }
 
-fn wait(folder: &Path, depth: u32) -> io::Result<()> {
-    let Some(entries) = unless_forbidden(fs::read_dir(folder))? else { return Ok(()) };
+fn wait(directory: &Path, depth: u32) -> io::Result<()> {
+    let Some(entries) = unless_forbidden(fs::read_dir(directory))? else { return Ok(()) };
     for entry in entries {
         let path = entry?.path();
         // There can be very many hard links to a kept WAL file, and nothing writes through them.
         if path.extension().is_some_and(|it| it == "kept") {
             continue;
         }
-        // Links are followed, because an operator may have moved a folder to another disk.
+        // Links are followed, because an operator may have moved a directory to another disk.
         let Some(kind) = unless_forbidden(fs::metadata(&path))? else { continue };
         if kind.is_dir() && depth > 0 {
             wait(&path, depth - 1)?;
@@ -75,8 +75,8 @@ mod tests {
 
     #[test]
     fn files_keep_their_content_and_links_may_form_a_cycle() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
         fs::create_dir_all(at("a/b")).unwrap();
         fs::write(at("a/b/full"), [7; 9000]).unwrap();
         fs::write(at("a/empty"), []).unwrap();
@@ -84,7 +84,7 @@ mod tests {
         symlink(at("nowhere"), at("a/lost")).unwrap();
         symlink(at("a/itself"), at("a/itself")).unwrap();
         let blocks = fs::metadata(at("a/b/full")).unwrap().blocks();
-        wait_for_writes_below(folder.path()).unwrap();
+        wait_for_writes_below(directory.path()).unwrap();
         assert_eq!(fs::read(at("a/b/full")).unwrap(), [7; 9000]);
         assert_eq!(fs::metadata(at("a/b/full")).unwrap().blocks(), blocks);
         assert_eq!(fs::read(at("a/empty")).unwrap(), []);

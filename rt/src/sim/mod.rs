@@ -562,7 +562,7 @@ impl Disk<'_> {
         self.with(|volume| volume.disk.create_dir_all(path.as_ref()).is_ok())
     }
 
-    /// Writes a file durably and replaces an existing one. False if its folder does not exist.
+    /// Writes a file durably and replaces an existing one. False if its directory does not exist.
     pub fn write_file(&self, path: impl AsRef<Path>, bytes: &[u8]) -> bool {
         let path = path.as_ref();
         self.with(|volume| {

@@ -188,10 +188,10 @@ impl Store {
         Ok(())
     }
 
-    fn names(&self, folder: &str, after: &str) -> impl Iterator<Item = String> + use<'_> {
-        let (folder, after) = (format!("{folder}/"), after.to_owned());
-        let keys = self.objects.range(format!("{folder}{after}")..).map(|(key, _)| key);
-        let names = keys.map_while(move |key| key.strip_prefix(&folder));
+    fn names(&self, directory: &str, after: &str) -> impl Iterator<Item = String> + use<'_> {
+        let (directory, after) = (format!("{directory}/"), after.to_owned());
+        let keys = self.objects.range(format!("{directory}{after}")..).map(|(key, _)| key);
+        let names = keys.map_while(move |key| key.strip_prefix(&directory));
         names.filter(move |name| **name > *after).map(str::to_owned)
     }
 
@@ -257,13 +257,13 @@ impl Objects for Bucket {
         })
     }
 
-    fn list(&self, shard: &Shard, folder: &str, after: &str) -> ObjectRequest<Vec<String>> {
+    fn list(&self, shard: &Shard, directory: &str, after: &str) -> ObjectRequest<Vec<String>> {
         let (bucket, shard) = (self.clone(), shard.clone());
-        let (folder, mut after) = (folder.to_owned(), after.to_owned());
+        let (directory, mut after) = (directory.to_owned(), after.to_owned());
         Box::pin(async move {
             let mut all = Vec::new();
             loop {
-                let (names, has_more) = bucket.list_some(&shard, &folder, &after).await?;
+                let (names, has_more) = bucket.list_some(&shard, &directory, &after).await?;
                 all.extend(names);
                 match all.last().filter(|_| has_more) {
                     Some(last) => after.clone_from(last),
@@ -276,13 +276,13 @@ impl Objects for Bucket {
     fn list_some(
         &self,
         shard: &Shard,
-        folder: &str,
+        directory: &str,
         after: &str,
     ) -> ObjectRequest<(Vec<String>, bool)> {
-        let (folder, after) = (folder.to_owned(), after.to_owned());
+        let (directory, after) = (directory.to_owned(), after.to_owned());
         self.request(shard, move |store, _| {
             let most = Some(store.faults.page_names).filter(|it| *it > 0).unwrap_or(usize::MAX);
-            let names: Vec<String> = store.names(&folder, &after).take(most).collect();
+            let names: Vec<String> = store.names(&directory, &after).take(most).collect();
             let has_more = names.len() == most;
             Ok((names, has_more))
         })

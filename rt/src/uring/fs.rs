@@ -264,7 +264,7 @@ fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
     Ok(entries)
 }
 
-/// The size and the free space of a folder's file system. This blocks.
+/// The size and the free space of a directory's file system. This blocks.
 pub fn space(path: &Path) -> io::Result<Space> {
     let dir = fs::File::open(path)?;
     // SAFETY: all-zero is a valid value of this plain structure.

@@ -13,7 +13,7 @@ use rt::Mutation;
 use crate::format::{Kind, Manifest, PartitionState, Reference, Summary};
 use crate::{history, Catalog, Error, Store};
 
-/// For the list of a whole folder.
+/// For the list of a whole directory.
 const LIST_PATIENCE: Duration = Duration::from_secs(1800);
 const MANIFESTS_AT_ONCE: usize = 4;
 const COLLECTED: [Kind; 4] = [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::Metadata];
@@ -21,7 +21,7 @@ const COLLECTED: [Kind; 4] = [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::M
 /// Whether the prefix has anything that a collection could delete, apart from points.
 pub async fn has_objects(store: &Store) -> Result<bool, Error> {
     let is_object = |name: &str| Reference::parse_name(name).is_some();
-    let first = |kind: Kind| store.list_until(kind.folder(), "", history::LONG_LIST, is_object);
+    let first = |kind: Kind| store.list_until(kind.directory(), "", history::LONG_LIST, is_object);
     let names = future::try_join_all(COLLECTED.map(first)).await?;
     Ok(names.iter().flatten().any(|name| is_object(name)))
 }
@@ -65,13 +65,13 @@ pub async fn collect(store: &Store, newest: &Catalog) -> Result<usize, Error> {
     let points: Vec<String> = copies.chain(points.map(Summary::key)).collect();
     store.delete(&points).await?;
     let mut count = points.len();
-    for folder in COLLECTED.map(Kind::folder) {
+    for directory in COLLECTED.map(Kind::directory) {
         let is_garbage = |(born, id)| born < oldest && !needed.contains(&id);
         let mut garbage = Vec::new();
-        for some in store.list(folder, "", LIST_PATIENCE).await?.chunks(1024) {
+        for some in store.list(directory, "", LIST_PATIENCE).await?.chunks(1024) {
             let names =
                 some.iter().filter(|name| Reference::parse_name(name).is_some_and(is_garbage));
-            garbage.extend(names.map(|name| format!("{folder}/{name}")));
+            garbage.extend(names.map(|name| format!("{directory}/{name}")));
             store.shard().yield_now().await;
         }
         store.delete(&garbage).await?;

@@ -9,12 +9,12 @@ use bytes::Bytes;
 
 use crate::{Error, Store};
 
-const FOLDER: &str = "heartbeats";
+const DIRECTORY: &str = "heartbeats";
 const LIST_PATIENCE: Duration = Duration::from_secs(10);
 
 pub async fn write(store: &Store) -> Result<(), Error> {
     let name = format!("{:016x}{:016x}", store.shard().wall_ms(), store.shard().random());
-    let key = |name: &String| format!("{FOLDER}/{name}");
+    let key = |name: &String| format!("{DIRECTORY}/{name}");
     // Before the listing, which the delete markers of earlier heartbeats can make slow.
     store.create(&key(&name), vec![Bytes::from_static(b"alive")]).await?;
     let earlier = read(store).await?;
@@ -23,7 +23,7 @@ pub async fn write(store: &Store) -> Result<(), Error> {
 
 /// The result changes with each heartbeat.
 pub async fn read(store: &Store) -> Result<Vec<String>, Error> {
-    let mut names = store.list(FOLDER, "", LIST_PATIENCE).await?;
+    let mut names = store.list(DIRECTORY, "", LIST_PATIENCE).await?;
     names.sort();
     Ok(names)
 }

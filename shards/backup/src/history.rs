@@ -30,15 +30,19 @@ pub(crate) const LONG_LIST: Duration = Duration::from_secs(120);
 
 /// The numbers of the points from `first` on, ascending.
 pub async fn numbers(store: &Store, first: u64) -> Result<Vec<u64>, Error> {
-    numbers_in(store, Kind::Point.folder(), first).await
+    numbers_in(store, Kind::Point.directory(), first).await
 }
 
-pub(crate) async fn numbers_in(store: &Store, folder: &str, first: u64) -> Result<Vec<u64>, Error> {
+pub(crate) async fn numbers_in(
+    store: &Store,
+    directory: &str,
+    first: u64,
+) -> Result<Vec<u64>, Error> {
     let (after, patience) = match first {
         0 => (String::new(), LONG_LIST),
         _ => (format!("{:020}", first - 1), SHORT_LIST),
     };
-    let names = store.list(folder, &after, patience).await?;
+    let names = store.list(directory, &after, patience).await?;
     let mut numbers: Vec<u64> =
         names.iter().filter(|it| it.len() == 20).filter_map(|it| it.parse().ok()).collect();
     numbers.sort_unstable();

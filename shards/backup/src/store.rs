@@ -251,24 +251,24 @@ impl Store {
     /// All names after `after`. `patience` is for a store that reports no progress.
     pub(crate) async fn list(
         &self,
-        folder: &str,
+        directory: &str,
         after: &str,
         patience: Duration,
     ) -> Result<Vec<String>, Error> {
-        self.list_until(folder, after, patience, |_| false).await
+        self.list_until(directory, after, patience, |_| false).await
     }
 
     /// The same, but it ends after the first page with a name that `suffices`. A failure repeats only its page.
     pub(crate) async fn list_until(
         &self,
-        folder: &str,
+        directory: &str,
         after: &str,
         patience: Duration,
         suffices: impl Fn(&str) -> bool,
     ) -> Result<Vec<String>, Error> {
         let (mut all, mut token, mut store) = (Vec::new(), None, self.clone());
         loop {
-            let (names, next) = store.page(folder, after, token.as_deref(), patience).await?;
+            let (names, next) = store.page(directory, after, token.as_deref(), patience).await?;
             token = next.filter(|_| !names.iter().any(|name| suffices(name)));
             all.extend(names);
             if token.is_none() {
@@ -281,13 +281,13 @@ impl Store {
     /// Only the last attempts have all of `patience`, so that a lost request does not cost that long.
     async fn page(
         &self,
-        folder: &str,
+        directory: &str,
         after: &str,
         token: Option<&str>,
         patience: Duration,
     ) -> Result<(Vec<String>, Option<String>), Error> {
         let left = Cell::new(ATTEMPTS);
-        let list = |objects: &dyn Objects| objects.list_page(self.shard(), folder, after, token);
+        let list = |objects: &dyn Objects| objects.list_page(self.shard(), directory, after, token);
         let attempt = async || {
             left.set(left.get().saturating_sub(1));
             let page = if self.0.objects.reporting_to(&ObjectProgress::default()).is_some() {
@@ -299,7 +299,7 @@ impl Store {
                 let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
                 self.request(Operation::List, patience, list).await
             };
-            page.map_err(|error| Error::of_request(folder, error))
+            page.map_err(|error| Error::of_request(directory, error))
         };
         self.retry(attempt).await
     }

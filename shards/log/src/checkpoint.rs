@@ -91,7 +91,7 @@ impl StateFile {
 /// The contents of the checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogCheckpoint {
-    /// Which of the replica's folders it speaks of.
+    /// Which of the replica's directories it speaks of.
     pub generation: u32,
     /// The Raft index of the last batch that is completely sealed.
     pub flushed_index: Index,

@@ -1,4 +1,4 @@
-//! The state that all partition logs of a shard share: folder, memory budget, open files, the
+//! The state that all partition logs of a shard share: directory, memory budget, open files, the
 //! partitions that need a flush round, and counters.
 //!
 //! Belongs to one shard. It contains no partition state, and only weak references to partitions.
@@ -163,7 +163,7 @@ impl LogContext {
         self.files.reclaim.wal_dir.replace(Some(dir));
     }
 
-    /// For a replica that may have a folder on a disk that is offline. If it needs a new one, it gets it on the first disk.
+    /// For a replica that may have a directory on a disk that is offline. If it needs a new one, it gets it on the first disk.
     pub fn pin_to_first_disk(&self, owner: wal::Owner) {
         self.files.disks.pinned.borrow_mut().insert(owner);
     }
@@ -172,7 +172,7 @@ impl LogContext {
         self.files.disks.pinned.borrow().contains(&owner)
     }
 
-    /// The place in the list of [`Self::new`] of the folder that has a partition. `None` if it has no files yet.
+    /// The place in the list of [`Self::new`] of the directory that has a partition. `None` if it has no files yet.
     pub async fn disk_of(&self, identity: &PartitionIdentity) -> io::Result<Option<usize>> {
         Ok(self.files.disks.find(identity).await?.map(|home| home.disk))
     }

@@ -1,4 +1,4 @@
-//! Reads a partition's folder offline, for `chronik-server inspect`: every batch, all checks, and
+//! Reads a partition's directory offline, for `chronik-server inspect`: every batch, all checks, and
 //! the other files of each segment. Changes nothing.
 
 use std::io;
@@ -114,7 +114,7 @@ pub async fn export_segment(dir: &Dir, name: &str, out: &mut impl io::Write) -> 
     out.flush().and(outcome)
 }
 
-/// The state files in a partition's folder, by name.
+/// The state files in a partition's directory, by name.
 pub async fn inspect_state_files(
     dir: &Dir,
     identity: Option<&PartitionIdentity>,
@@ -164,7 +164,7 @@ impl KeptSurvey {
     }
 }
 
-/// The segments in a partition's folder, oldest first.
+/// The segments in a partition's directory, oldest first.
 pub async fn inspect_list(dir: &Dir) -> io::Result<Vec<Offset>> {
     let entries = dir.list().await?;
     let names = entries.iter().filter_map(|entry| parse_name(&entry.name));

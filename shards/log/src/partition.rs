@@ -53,7 +53,7 @@ pub enum OpenError {
         /// What is wrong with it.
         what: String,
     },
-    /// The folder cannot be read.
+    /// The directory cannot be read.
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
@@ -97,9 +97,9 @@ pub(super) struct PartitionInner {
     pub crowd: Crowd,
     /// Segment files that no checkpoint names. They are removed before anything is written.
     pub strays: RefCell<Strays>,
-    /// Folders of earlier generations may exist. They are removed before anything is written.
+    /// Directories of earlier generations may exist. They are removed before anything is written.
     pub has_older: Cell<bool>,
-    /// Folders of later generations may remain from a process that ended while it made them.
+    /// Directories of later generations may remain from a process that ended while it made them.
     pub has_leftovers: Cell<bool>,
     /// Of this log and of those that were to take its place.
     pub newest_generation: Cell<u32>,
@@ -114,7 +114,7 @@ pub(super) struct PartitionInner {
     /// Held by compaction and the filling of holes, and by writes of staged batches. A move to another directory takes all permits.
     pub compacting: Semaphore,
     pub staging: Semaphore,
-    /// An earlier process may have left the folders of such a move.
+    /// An earlier process may have left the directories of such a move.
     pub may_have_moved: Cell<bool>,
     /// False if its directory cannot have hard links to the WAL's files.
     pub can_link: Cell<bool>,
@@ -144,7 +144,7 @@ pub(super) struct PartitionInner {
 
 /// Which files are not named by a checkpoint.
 pub(super) enum Strays {
-    /// All files of the folder, except for segments with staged batches: the partition has no
+    /// All files of the directory, except for segments with staged batches: the partition has no
     /// checkpoint.
     All,
     /// These segments, except for those with staged batches.
@@ -168,7 +168,7 @@ impl PartitionLog {
         PartitionLog::with(context, identity, config, state, Strays::All)
     }
 
-    /// Opens the log of a partition that has a checkpoint. Lists its folder, and reads its state
+    /// Opens the log of a partition that has a checkpoint. Lists its directory, and reads its state
     /// file, if there is one, and the `.map` and one block of the active segment. All other files
     /// are read when they are needed. `staged`: the entries to be replayed whose batches are
     /// staged.
@@ -408,7 +408,7 @@ impl PartitionLog {
         self.inner.leave_dirty_list();
     }
 
-    /// The replica is gone for good: removes its folders. Current reads end with an error. Waits
+    /// The replica is gone for good: removes its directories. Current reads end with an error. Waits
     /// for the current round, and for the end of a copy from another replica.
     pub async fn remove(&self) -> std::io::Result<()> {
         self.inner.removed.set(true);
@@ -427,14 +427,14 @@ impl PartitionLog {
 }
 
 impl LogContext {
-    /// Whether a replica that was never opened has segments, in any of its folders.
+    /// Whether a replica that was never opened has segments, in any of its directories.
     pub async fn has_segments(&self, identity: &PartitionIdentity) -> std::io::Result<bool> {
         let listed = self.files.list_all(identity).await?;
         let is_ours = |name| parse_name(name).is_some() || parse_state_name(name).is_some();
         Ok(listed.iter().any(|entry| is_ours(&entry.name)))
     }
 
-    /// Removes the folders of a replica that was never opened, and is gone for good.
+    /// Removes the directories of a replica that was never opened, and is gone for good.
     pub async fn remove_unopened(&self, identity: &PartitionIdentity) -> std::io::Result<()> {
         drop(self.between_rounds(identity).await);
         if self.files.dir(identity).await.is_ok() {

@@ -4,7 +4,7 @@
 //! interrupted swap of compaction. [`LogSurvey::repair`] makes damaged
 //! segments whole, with placeholders for lost records ([`placeholder`]), and closes the one that was
 //! being written where that is asked for; the caller then writes the checkpoint that it gives. On one
-//! shard, with nobody else in the folder.
+//! shard, with nobody else in the directory.
 
 mod kept;
 pub(crate) mod kept_index;

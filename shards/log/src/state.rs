@@ -214,7 +214,7 @@ impl LogState {
         }
     }
 
-    /// Restores the state from a checkpoint. The caller lists the folder and adds the segments.
+    /// Restores the state from a checkpoint. The caller lists the directory and adds the segments.
     /// `epochs` are those of the checkpoint and of its state file.
     pub(crate) fn restore(checkpoint: &LogCheckpoint, epochs: EpochList, now_ms: i64) -> Self {
         let flushed = Flushed {
@@ -704,7 +704,7 @@ impl LogState {
         parts.filter(|part| part.next_offset > part.base_offset).collect()
     }
 
-    /// What a checkpoint taken now says, of files in the folder of this generation. A state file
+    /// What a checkpoint taken now says, of files in the directory of this generation. A state file
     /// that it does not name any more is obsolete.
     pub(crate) fn checkpoint(&mut self, generation: u32, kept: Kept) -> LogCheckpoint {
         let before = std::mem::replace(&mut self.state_file, kept.file).map(|file| file.number);

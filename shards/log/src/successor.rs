@@ -3,8 +3,8 @@
 //!
 //! It begins where the entries of another replica begin, with its epochs and producers up to there and a
 //! copy of its compacted batches, and gets the rest as committed entries. It is made durable beside the
-//! present log, in a folder of a later generation. The group's checkpoint is the switch; the older
-//! folders are removed after it. Belongs to one shard.
+//! present log, in a directory of a later generation. The group's checkpoint is the switch; the older
+//! directories are removed after it. Belongs to one shard.
 
 use std::io;
 use std::time::Duration;
@@ -107,7 +107,7 @@ impl PartitionLog {
         Ok(is_same.then(|| Bytes::from(bytes).slice(skip..)))
     }
 
-    /// Finds the segment that begins after an entry. The first one in the folder may lie before it, if
+    /// Finds the segment that begins after an entry. The first one in the directory may lie before it, if
     /// the process ended before it had removed that.
     async fn find_entries_start(&self, start: Index) {
         let found = {
@@ -166,7 +166,7 @@ impl PartitionLog {
         old: OldBatches<'_>,
         limits: CopyLimits,
     ) -> Result<(PartitionLog, Bytes), ReadError> {
-        // The replica's folders are not removed while this is held.
+        // The replica's directories are not removed while this is held.
         let _turn = self.inner.succession.acquire(1).await;
         self.check_present()?;
         let Beginning { index, offset, epochs, log_start, .. } = beginning;
@@ -251,7 +251,7 @@ impl PartitionLog {
         }
     }
 
-    /// One that neither a folder has nor an earlier call has returned.
+    /// One that neither a directory has nor an earlier call has returned.
     async fn next_generation(&self) -> io::Result<u32> {
         let (newest, identity) = (&self.inner.newest_generation, self.identity());
         let (files, has_leftovers) = (&self.inner.context.files, self.inner.has_leftovers.take());
@@ -274,7 +274,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes the folder of a result of [`PartitionLog::succeed`] that no checkpoint will name.
+    /// Removes the directory of a result of [`PartitionLog::succeed`] that no checkpoint will name.
     pub fn discard(self) {
         let shard = self.inner.context.shard.clone();
         let removal = async move {

@@ -197,12 +197,12 @@ impl Bench {
     }
 
     pub(crate) async fn start_in(
-        folder: &str,
+        directory: &str,
         shard: Shard,
         durable: Rc<Durable>,
         options: LogOptions,
     ) -> Bench {
-        let topics = shard.create_dir(folder).await.expect("the folder of topics");
+        let topics = shard.create_dir(directory).await.expect("the folder of topics");
         let wal = Rc::new(FakeWal(Rc::clone(&durable), shard.clone()));
         let reader: Rc<dyn EntryReader> = wal.clone();
         let context = LogContext::new(shard, vec![topics], reader, options);

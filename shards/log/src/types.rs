@@ -44,7 +44,7 @@ pub struct PartitionIdentity {
     pub partition: i32,
     /// The Raft group and the replica placed here.
     pub owner: Owner,
-    /// Which of the replica's folders holds its files: its checkpoint says so, and without one it is
+    /// Which of the replica's directories holds its files: its checkpoint says so, and without one it is
     /// the first, 0. A log that takes the place of another has the next.
     pub generation: u32,
 }
@@ -55,47 +55,51 @@ impl PartitionIdentity {
         PartitionIdentity { topic, partition, owner, generation: 0 }
     }
 
-    /// The replica whose folders have these names; which group it is in stands in none of them.
-    pub fn of_folders(topic: &str, partition: &str, replica: &str) -> Option<PartitionIdentity> {
+    /// The replica whose directories have these names; which group it is in stands in none of them.
+    pub fn of_directories(
+        topic: &str,
+        partition: &str,
+        replica: &str,
+    ) -> Option<PartitionIdentity> {
         let topic = *Uuid::parse_str(topic).ok()?.as_bytes();
         let partition = partition.parse().ok()?;
-        let (replica, generation) = parse_replica_folder(replica)?;
+        let (replica, generation) = parse_replica_directory(replica)?;
         let owner = Owner { replica, ..Owner::default() };
         Some(PartitionIdentity { topic, partition, owner, generation })
     }
 
-    /// Name of the topic's folder: the UUID in lower-case hexadecimal with hyphens.
-    pub fn topic_folder(&self) -> String {
+    /// Name of the topic's directory: the UUID in lower-case hexadecimal with hyphens.
+    pub fn topic_directory(&self) -> String {
         let hex: String = self.topic.iter().map(|byte| format!("{byte:02x}")).collect();
         format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
     }
 
-    /// Name of the partition's folder within the topic's.
-    pub fn partition_folder(&self) -> String {
+    /// Name of the partition's directory within the topic's.
+    pub fn partition_directory(&self) -> String {
         self.partition.to_string()
     }
 
-    /// Name of the replica's folder within the partition's: no replica meets the files of another,
+    /// Name of the replica's directory within the partition's: no replica meets the files of another,
     /// nor what a log that takes the place of its own is made of.
-    pub fn replica_folder(&self) -> String {
+    pub fn replica_directory(&self) -> String {
         format!("{}-{}", self.owner.replica.0, self.generation)
     }
 
-    /// Where its files are, from the folder of all topics on.
+    /// Where its files are, from the directory of all topics on.
     pub(crate) fn path(&self) -> String {
-        let (topic, partition) = (self.topic_folder(), self.partition_folder());
-        format!("{topic}/{partition}/{}", self.replica_folder())
+        let (topic, partition) = (self.topic_directory(), self.partition_directory());
+        format!("{topic}/{partition}/{}", self.replica_directory())
     }
 
-    /// The generation of a folder in the partition's, if it is one of this replica.
+    /// The generation of a directory in the partition's, if it is one of this replica.
     pub(super) fn generation_of(&self, name: &str) -> Option<u32> {
-        let (replica, generation) = parse_replica_folder(name)?;
+        let (replica, generation) = parse_replica_directory(name)?;
         (replica == self.owner.replica).then_some(generation)
     }
 }
 
 /// Replica and generation; `None` for a stranger.
-pub(crate) fn parse_replica_folder(name: &str) -> Option<(ReplicaId, u32)> {
+pub(crate) fn parse_replica_directory(name: &str) -> Option<(ReplicaId, u32)> {
     let (replica, generation) = name.split_once('-')?;
     let (replica, generation): (u64, u32) = (replica.parse().ok()?, generation.parse().ok()?);
     (format!("{replica}-{generation}") == name).then_some((ReplicaId(replica), generation))

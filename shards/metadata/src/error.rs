@@ -34,7 +34,7 @@ pub enum MetaError {
     #[error("node {0} is not a member of the cluster: to let it join again, move its data directory aside and start it with an empty one")]
     NoMember(NodeId),
     /// The broker id belongs to a node with another UUID: two nodes have the same id, or the data
-    /// folder was deleted.
+    /// directory was deleted.
     #[error("broker id {node} is registered by another node")]
     BrokerIdTaken { node: NodeId },
     /// Without the replicas of this broker, a partition would have no majority.

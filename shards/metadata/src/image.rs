@@ -77,7 +77,7 @@ pub struct Image {
 }
 
 /// A node that belongs to the cluster. Node id and UUID identify it: a node that has lost its data
-/// folder has another UUID, and is not the member whose id it has.
+/// directory has another UUID, and is not the member whose id it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
     pub node: NodeId,

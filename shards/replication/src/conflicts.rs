@@ -33,9 +33,9 @@ pub enum ConflictKind {
     OtherCluster(ClusterId),
     /// It is a member that rejects this node, because another process with this node's identity was there first.
     Superseded,
-    /// It has a copy of the data folder of a running member.
+    /// It has a copy of the data directory of a running member.
     Copy,
-    /// It has the id of a running member, and another data folder.
+    /// It has the id of a running member, and another data directory.
     DuplicateId,
 }
 

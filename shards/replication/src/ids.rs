@@ -1,7 +1,7 @@
 //! The identity of a node: its id, its UUID, its cluster.
 //!
-//! The identity never depends on an address. The UUID is created once per data folder, so a node
-//! that has lost its data folder is a different node, even with the same configuration. Pure
+//! The identity never depends on an address. The UUID is created once per data directory, so a node
+//! that has lost its data directory is a different node, even with the same configuration. Pure
 //! values, on any shard.
 
 use std::fmt;
@@ -9,7 +9,7 @@ use std::fmt;
 use data_encoding::BASE64URL_NOPAD;
 use wal::NodeId;
 
-/// The UUID of a node's data folder.
+/// The UUID of a node's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeUuid(pub [u8; 16]);
 

@@ -1,4 +1,4 @@
-//! Tells the processes of one node apart, so that a copy of its data folder cannot take its place while it runs.
+//! Tells the processes of one node apart, so that a copy of its data directory cannot take its place while it runs.
 //!
 //! Each process draws a random *incarnation* and sends it in every handshake. While one incarnation of a peer is up,
 //! another one has to wait: it is either a restart, whose predecessor will fall silent, or a copy. It is a copy if

@@ -36,7 +36,7 @@ pub enum Refusal {
     Shards = 10,
     /// There are too many connections.
     Busy = 11,
-    /// The data folder of one node is a copy of the other's.
+    /// The data directory of one node is a copy of the other's.
     Copied = 12,
     /// A reason of a newer version.
     Other = 13,

@@ -1,7 +1,7 @@
 //! The one table of the APIs that this broker serves: which handler answers which request.
 //!
 //! To add an API, add a line here, its versions in `net::registry`, what it needs in
-//! `authorization/table.rs`, and its file in one of the folders beside this one.
+//! `authorization/table.rs`, and its file in one of the directories beside this one.
 //! There is one table for each kind of access that a handler needs: the
 //! whole broker, its consumer groups ([`Groups`]), or its metadata ([`Admin`]). Runs on the shard
 //! of the connection. `administration.rs` has the table of rare requests.

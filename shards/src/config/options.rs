@@ -102,7 +102,7 @@ pub enum Method {
         /// The variables of the process that say how to reach it, credentials included.
         environment: BTreeMap<String, String>,
     },
-    /// The URL of a folder in a server for the discovery protocol of etcd.
+    /// The URL of a directory in a server for the discovery protocol of etcd.
     Enrolment(String),
 }
 
@@ -174,7 +174,7 @@ impl ReplicationOptions {
 /// What a cluster mends without an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealingOptions {
-    /// A node with an empty data folder takes the place of the member with its id.
+    /// A node with an empty data directory takes the place of the member with its id.
     pub replace_nodes: bool,
     /// A damaged replica is copied again from the others.
     pub refill_replicas: bool,
@@ -211,9 +211,9 @@ pub struct Options {
     pub healing: HealingOptions,
     pub security: SecurityOptions,
     pub data_dir: PathBuf,
-    /// Further data folders, each on a disk of its own.
+    /// Further data directories, each on a disk of its own.
     pub more_data_dirs: Vec<PathBuf>,
-    /// The further data folders that are unusable. They are not among `more_data_dirs`.
+    /// The further data directories that are unusable. They are not among `more_data_dirs`.
     pub offline_data_dirs: Vec<PathBuf>,
     /// The most partitions of a new topic that one shard of a node leads, while there are shards without any.
     pub partitions_per_shard: usize,

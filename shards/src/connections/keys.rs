@@ -84,7 +84,7 @@ async fn read(broker: &Broker, url: &str) -> io::Result<Bytes> {
         let proxy = broker.options().security.proxy.as_ref();
         return document::fetch(broker.shard(), url, proxy, KEYS_PATIENCE).await;
     };
-    let folder = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    broker.shard().open_dir(folder).await?.read(&name).await
+    broker.shard().open_dir(directory).await?.read(&name).await
 }

@@ -1,4 +1,4 @@
-//! The last resort when most nodes of a cluster are lost for good: the node with this folder goes on alone.
+//! The last resort when most nodes of a cluster are lost for good: the node with this directory goes on alone.
 //!
 //! Each group gets a membership with this node's replica as the only voter, at the end of its log, and entries that
 //! lead to it for the replicas that are added later. A command

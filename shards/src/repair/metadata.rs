@@ -1,4 +1,4 @@
-//! The metadata of a folder whose log has lost records that may have been changes of it.
+//! The metadata of a directory whose log has lost records that may have been changes of it.
 //!
 //! All changes up to the first gap are known, from the newest snapshot and the log behind it. The others
 //! are given up, if nothing on the disk depends on them: no partition may belong to a topic that is not
@@ -12,7 +12,7 @@ use metadata::{Command, Image, State, TopicId, META_GROUP, META_OWNER};
 use raft::eraftpb::ConfState;
 use raft::{RaftHead, Terms};
 use rt::Dir;
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::repair::{StoppedLog, SurvivingReplica};
 use wal::{HardState, Index, Owner, RecordRef, RecoveredReplica, ReplicaId, Term, Wal};
 
@@ -38,7 +38,7 @@ pub struct MendedMetadata {
 
 impl MendedMetadata {
     pub(super) async fn read(
-        folders: &Folders,
+        directories: &Directories,
         logs: &[StoppedLog],
         fault: String,
         now_ms: i64,
@@ -49,7 +49,7 @@ impl MendedMetadata {
         let head = replica.checkpoint.as_ref().map(|(_, _, body)| raft::decode_checkpoint(body));
         let head = head.and_then(Result::ok).map(|(head, _)| head);
         let has_peers = head.as_ref().is_some_and(|head| head.membership.voters.len() > 1);
-        let (mut state, snapshot) = newest_snapshot(folders.first()).await?;
+        let (mut state, snapshot) = newest_snapshot(directories.first()).await?;
         let mut last = snapshot;
         for entry in replica.entries.iter().filter(|entry| entry.index > snapshot) {
             if entry.index != last.next() {
@@ -83,7 +83,7 @@ impl MendedMetadata {
             term: terms.into_iter().max().unwrap_or_default(),
         };
         if mended.are_changes_in_doubt {
-            mended.give_up_changes(folders, logs, now_ms).await?;
+            mended.give_up_changes(directories, logs, now_ms).await?;
         }
         Ok(mended)
     }
@@ -99,7 +99,7 @@ impl MendedMetadata {
 
     async fn give_up_changes(
         &mut self,
-        folders: &Folders,
+        directories: &Directories,
         logs: &[StoppedLog],
         now_ms: i64,
     ) -> Result<(), RepairError> {
@@ -118,10 +118,10 @@ impl MendedMetadata {
                 self.fault
             )));
         }
-        for data in folders.all() {
-            let Some(folder) = unknown_folder(data, &image).await? else { continue };
+        for data in directories.all() {
+            let Some(directory) = unknown_directory(data, &image).await? else { continue };
             return Err(unreadable(&format!(
-                "{}; nobody knows whose records are in the directory {folder}: move it out of the data \
+                "{}; nobody knows whose records are in the directory {directory}: move it out of the data \
                  directory, and keep it",
                 self.fault
             )));
@@ -152,8 +152,8 @@ impl MendedMetadata {
         let (owner, index, term) = (META_OWNER, self.index, self.term);
         if self.are_changes_in_doubt {
             let name = controller::file_name(index);
-            let folder = data.make_subdir(controller::FOLDER).await?;
-            folder.replace(&name, &self.state.snapshot()).await?;
+            let directory = data.make_subdir(controller::DIRECTORY).await?;
+            directory.replace(&name, &self.state.snapshot()).await?;
             let head = RaftHead {
                 hard_state: HardState { term, vote: ReplicaId(0), commit: index },
                 membership_index: index,
@@ -190,16 +190,16 @@ pub(super) fn replica(log: &StoppedLog) -> Option<(Owner, &SurvivingReplica)> {
 /// The newest snapshot that can be read, with its last entry. A snapshot is written of what is committed,
 /// so it counts whether a checkpoint names it or not.
 async fn newest_snapshot(data: &Dir) -> Result<(State, Index), RepairError> {
-    let folder = match data.open_subdir(controller::FOLDER).await {
+    let directory = match data.open_subdir(controller::DIRECTORY).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Ok((State::new(), FIRST_INDEX))
         }
         opened => opened?,
     };
     let mut damaged = None;
-    for entry in folder.list().await?.into_iter().rev() {
+    for entry in directory.list().await?.into_iter().rev() {
         let Some(index) = controller::index_of(&entry.name) else { continue };
-        match State::restore(&folder.read(&entry.name).await?) {
+        match State::restore(&directory.read(&entry.name).await?) {
             Ok(state) => return Ok((state, index)),
             Err(error) => damaged = damaged.or(Some(error)),
         }
@@ -210,9 +210,9 @@ async fn newest_snapshot(data: &Dir) -> Result<(State, Index), RepairError> {
     }
 }
 
-/// A folder with segments of a topic that is not known: a start would remove it.
-async fn unknown_folder(data: &Dir, image: &Image) -> Result<Option<String>, RepairError> {
-    let topics = match data.open_subdir(storage::FOLDER).await {
+/// A directory with segments of a topic that is not known: a start would remove it.
+async fn unknown_directory(data: &Dir, image: &Image) -> Result<Option<String>, RepairError> {
+    let topics = match data.open_subdir(storage::DIRECTORY).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,
     };

@@ -1,7 +1,7 @@
 //! The way out when damage has taken partitions offline: finds what is left of them, and makes them
 //! whole again without what is lost.
 //!
-//! For a stopped broker, whose data folder the caller has locked. [`Site::open`] and [`Site::survey`]
+//! For a stopped broker, whose data directory the caller has locked. [`Site::open`] and [`Site::survey`]
 //! read and change nothing; [`Site::repair`] does what the survey says. A partition with several
 //! voters is not repaired: its other replicas have the records. On one shard, for the logs of all.
 
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use ::metadata::{Image, NodeId, Partition, Topic};
 use log::{LogContext, PartitionIdentity};
 use rt::{Dir, Shard, ShardId};
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::layout::{Layout, LayoutError};
 use wal::repair::{StoppedLog, SurvivingReplica};
 use wal::{shard_of, Owner, Wal, WalError, WalOptions};
@@ -36,14 +36,14 @@ pub use transactions::AbortedRecords;
 
 const MISSING: &str = "its replica is missing from the write-ahead log";
 
-/// Below the data folder: damaged files that a repair has replaced, by its time, topic and partition.
-pub const ASIDE_FOLDER: &str = "damaged";
+/// Below the data directory: damaged files that a repair has replaced, by its time, topic and partition.
+pub const ASIDE_DIRECTORY: &str = "damaged";
 
-/// Why a data folder cannot be repaired.
+/// Why a data directory cannot be repaired.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     #[error("data directory: {0}")]
-    Folder(#[from] io::Error),
+    Directory(#[from] io::Error),
     #[error("write-ahead log: {0}")]
     Layout(#[from] LayoutError),
     #[error("write-ahead log: {0}")]
@@ -82,10 +82,10 @@ pub struct Progress {
     pub read_bytes: u64,
 }
 
-/// The data folder of a stopped broker.
+/// The data directory of a stopped broker.
 pub struct Site {
     shard: Shard,
-    folders: Folders,
+    directories: Directories,
     layout: Layout,
     node: NodeId,
     /// By shard.
@@ -101,20 +101,20 @@ impl Site {
     /// Reads the logs and the metadata of `node`; `None` if it has none yet.
     pub async fn open(
         shard: &Shard,
-        folders: Folders,
+        directories: Directories,
         node: NodeId,
     ) -> Result<Option<Site>, RepairError> {
-        let data = folders.first();
+        let data = directories.first();
         let Some(layout) = Layout::load(data).await? else { return Ok(None) };
-        layout.require_logs(&folders).await?;
+        layout.require_logs(&directories).await?;
         let mut logs = Vec::new();
         for number in (0..layout.shards).map(ShardId) {
-            let dir = layout.wal_dir_in(&folders, number).await?;
+            let dir = layout.wal_dir_in(&directories, number).await?;
             logs.push(StoppedLog::read(shard, &dir, layout.identity(number)).await?);
         }
         let mended = match metadata_fault(&logs) {
             Some(fault) => {
-                Some(MendedMetadata::read(&folders, &logs, fault, shard.wall_ms()).await?)
+                Some(MendedMetadata::read(&directories, &logs, fault, shard.wall_ms()).await?)
             }
             None => None,
         };
@@ -129,8 +129,8 @@ impl Site {
             }
         };
         let mut topics = Vec::new();
-        for data in folders.of(&layout).map_err(LayoutError::from)? {
-            match data.open_subdir(storage::FOLDER).await {
+        for data in directories.of(&layout).map_err(LayoutError::from)? {
+            match data.open_subdir(storage::DIRECTORY).await {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     let is_new = metadata.image.topics().len() == 0;
                     return if is_new { Ok(None) } else { Err(error.into()) };
@@ -140,7 +140,17 @@ impl Site {
         }
         let context = LogContext::stopped(shard, topics);
         let (shard, surveyed) = (shard.clone(), Cell::default());
-        Ok(Some(Site { shard, folders, layout, node, logs, metadata, mended, context, surveyed }))
+        Ok(Some(Site {
+            shard,
+            directories,
+            layout,
+            node,
+            logs,
+            metadata,
+            mended,
+            context,
+            surveyed,
+        }))
     }
 
     /// What is left of the metadata, if it is damaged: no broker starts before it is repaired.
@@ -275,7 +285,7 @@ impl Site {
         for segments in by_shard.values().flatten().filter_map(|plan| plan.segments.as_ref()) {
             segments.link_kept().await?;
         }
-        let aside = Aside::new(&self.folders, self.shard.wall_ms()).await?;
+        let aside = Aside::new(&self.directories, self.shard.wall_ms()).await?;
         let mut aborted = BTreeMap::new();
         for (number, plans) in by_shard {
             let metadata = self.mended.as_ref().filter(|_| number == crate::META_SHARD);
@@ -317,7 +327,7 @@ impl Site {
     }
 
     async fn open_log(&self, number: ShardId, options: WalOptions) -> Result<Wal, RepairError> {
-        let dir = self.layout.wal_dir_in(&self.folders, number).await?;
+        let dir = self.layout.wal_dir_in(&self.directories, number).await?;
         let options = WalOptions { fill_ahead: false, ..options };
         let identity = self.layout.identity(number);
         let (wal, _) = Wal::open(&self.shard, dir, options, identity).await?;
@@ -332,18 +342,18 @@ impl Site {
         aside: &Aside,
     ) -> Result<Vec<(Owner, Vec<AbortedRecords>)>, RepairError> {
         if let (Some(metadata), Some(wal)) = (metadata, wal) {
-            metadata.write(self.folders.first(), wal).await?;
+            metadata.write(self.directories.first(), wal).await?;
         }
         let mut aborted = Vec::new();
         for plan in plans {
             // The files get a second name, which must be on their own disk.
             let data =
-                &self.folders.all()[self.context.disk_of(plan.identity()).await?.unwrap_or(0)];
-            let folder = match plan.replaces_files() {
-                true => Some(aside.folder(data, plan.identity()).await?),
+                &self.directories.all()[self.context.disk_of(plan.identity()).await?.unwrap_or(0)];
+            let directory = match plan.replaces_files() {
+                true => Some(aside.directory(data, plan.identity()).await?),
                 false => None,
             };
-            let records = self.carry_out(plan, wal, folder.as_ref()).await?;
+            let records = self.carry_out(plan, wal, directory.as_ref()).await?;
             aborted.push((plan.identity().owner, records));
         }
         Ok(aborted)
@@ -379,18 +389,18 @@ impl From<OfflineError> for RepairError {
     }
 }
 
-/// Where damaged files go: a folder for each run, made when it is needed.
+/// Where damaged files go: a directory for each run, made when it is needed.
 struct Aside {
     run: String,
     used: Cell<bool>,
 }
 
 impl Aside {
-    async fn new(folders: &Folders, now_ms: i64) -> io::Result<Aside> {
+    async fn new(directories: &Directories, now_ms: i64) -> io::Result<Aside> {
         let mut run = time_name(now_ms);
-        for data in folders.all() {
-            if data.exists(ASIDE_FOLDER).await? {
-                let all = data.open_subdir(ASIDE_FOLDER).await?;
+        for data in directories.all() {
+            if data.exists(ASIDE_DIRECTORY).await? {
+                let all = data.open_subdir(ASIDE_DIRECTORY).await?;
                 // Of a run that was interrupted in the same second.
                 while all.exists(&run).await? {
                     run.push('+');
@@ -400,22 +410,23 @@ impl Aside {
         Ok(Aside { run, used: Cell::new(false) })
     }
 
-    async fn folder(&self, data: &Dir, identity: &PartitionIdentity) -> io::Result<Dir> {
+    async fn directory(&self, data: &Dir, identity: &PartitionIdentity) -> io::Result<Dir> {
         self.used.set(true);
         let mut dir = data.clone();
-        let names = [identity.topic_folder(), identity.partition_folder()];
-        for name in [ASIDE_FOLDER, &self.run].into_iter().chain(names.iter().map(String::as_str)) {
+        let names = [identity.topic_directory(), identity.partition_directory()];
+        for name in [ASIDE_DIRECTORY, &self.run].into_iter().chain(names.iter().map(String::as_str))
+        {
             dir = dir.make_subdir(name).await?;
         }
         Ok(dir)
     }
 
     fn used(&self) -> Option<String> {
-        self.used.get().then(|| format!("{ASIDE_FOLDER}/{}", self.run))
+        self.used.get().then(|| format!("{ASIDE_DIRECTORY}/{}", self.run))
     }
 }
 
-/// A time as the name of a folder, such as `2026-12-17T22-05-09Z`.
+/// A time as the name of a directory, such as `2026-12-17T22-05-09Z`.
 fn time_name(ms: i64) -> String {
     let (mut day, second) = (ms.div_euclid(86_400_000), ms.rem_euclid(86_400_000) / 1000);
     let is_leap = |year: i64| year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);

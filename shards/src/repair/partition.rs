@@ -462,7 +462,7 @@ impl Site {
     }
 
     /// Repairs a partition; `wal` is the log of its shard, unless that is not needed, and `aside` the
-    /// folder for its damaged files, if some are replaced. Returns the records that it has had to abort.
+    /// directory for its damaged files, if some are replaced. Returns the records that it has had to abort.
     pub(super) async fn carry_out(
         &self,
         plan: &Plan,

@@ -122,7 +122,7 @@ impl Broker {
             parts.metadata.clone(),
             parts.controller.clone(),
         );
-        let more_directories = parts.partition_table.storage().more_folders();
+        let more_directories = parts.partition_table.storage().more_directories();
         let inner = Inner {
             cluster: Rc::new(cluster),
             directories: DataDirectories::new(parts.options.clone(), &parts.data, more_directories),

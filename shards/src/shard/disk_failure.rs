@@ -66,7 +66,7 @@ pub(crate) fn is_of_device(error: &Error) -> bool {
     error.kind() == ErrorKind::ReadOnlyFilesystem || rt::os_code(error) == Some(EIO)
 }
 
-/// What to do about an error of this kind in the data folder.
+/// What to do about an error of this kind in the data directory.
 pub fn hint(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::StorageFull => FULL,

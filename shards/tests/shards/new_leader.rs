@@ -25,11 +25,11 @@ const TERM: Term = Term(9);
 /// A replica without records, whose group does not run: the test says who leads.
 async fn replica(shard: &Shard) -> PartitionRef {
     let data = shard.create_dir("/data").await.expect("the folder");
-    let folder = data.make_subdir("wal").await.expect("the folder");
+    let directory = data.make_subdir("wal").await.expect("the folder");
     let options = Options::new(NodeId(1), "/data".into());
     let identity = wal::Identity { node: [1; 16], shard: ShardId(0), generation: 1 };
     let wal_options = options.wal_options(1, Flush::Fdatasync);
-    let (wal, _) = Wal::open(shard, folder, wal_options, identity).await.expect("the log");
+    let (wal, _) = Wal::open(shard, directory, wal_options, identity).await.expect("the log");
     let groups = Groups::new(shard, wal.clone(), GroupsOptions::default());
     let storage = Storage::open(shard, &data, &groups, &wal, &options).await.expect("segments");
     let owner = Owner { group: GROUP, replica: ReplicaId(1) };

@@ -58,7 +58,7 @@ struct Model {
     flushed: BTreeMap<u64, (Index, Index)>,
     /// By node: the term of the last entry that it has committed.
     terms: BTreeMap<u64, Term>,
-    /// By node: which of its folders counts, so how often it began anew.
+    /// By node: which of its directories counts, so how often it began anew.
     generations: BTreeMap<u64, u32>,
     /// The log start moves close to the end of the log, whoever is away.
     forgets: bool,

@@ -38,7 +38,7 @@ fn restored(bucket: &Path, interval: &str) -> Broker {
 #[test]
 fn a_restore_has_all_records_of_a_cluster_that_has_stopped() {
     let mut cluster = Cluster::new();
-    let bucket = cluster.folder().join("bucket");
+    let bucket = cluster.directory().join("bucket");
     // No regular point can have the records.
     let flags =
         ["--object-store-path", bucket.to_str().unwrap(), "--object-store-interval-ms", "10m"];
@@ -59,7 +59,7 @@ fn a_restore_has_all_records_of_a_cluster_that_has_stopped() {
 #[test]
 fn a_restore_has_all_records_of_nodes_that_have_stopped_one_by_one() {
     let mut cluster = Cluster::new();
-    let bucket = cluster.folder().join("bucket");
+    let bucket = cluster.directory().join("bucket");
     let flags =
         ["--object-store-path", bucket.to_str().unwrap(), "--object-store-interval-ms", "10m"];
     for node in 1..=3 {

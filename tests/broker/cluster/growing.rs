@@ -46,8 +46,8 @@ pub fn json(port: u16, path: &str) -> Value {
     serde_json::from_str(&http::get(port, path).body).unwrap_or_default()
 }
 
-/// Flips a bit in the first batch of each segment below a folder, and counts them.
-pub fn damage_segments(folder: &Path) -> usize {
+/// Flips a bit in the first batch of each segment below a directory, and counts them.
+pub fn damage_segments(directory: &Path) -> usize {
     let damage = |path: std::path::PathBuf| {
         if path.is_dir() {
             return damage_segments(&path);
@@ -59,7 +59,7 @@ pub fn damage_segments(folder: &Path) -> usize {
         std::fs::write(&path, bytes).unwrap();
         1
     };
-    std::fs::read_dir(folder).unwrap().map(|entry| damage(entry.unwrap().path())).sum()
+    std::fs::read_dir(directory).unwrap().map(|entry| damage(entry.unwrap().path())).sum()
 }
 
 fn produce(port: u16, topic: &str) {

@@ -20,14 +20,14 @@ const SMALL_RESERVE: &str = "16MiB";
 
 /// Dropping it kills all of its processes.
 pub struct Cluster {
-    /// None for a node that was never started. Dropped before their folder.
+    /// None for a node that was never started. Dropped before their directory.
     nodes: Vec<Option<Broker>>,
     /// Kafka ports, of nodes 1, 2, ...
     ports: Vec<u16>,
     pub raft_ports: [u16; 3],
     pub links: Links,
-    folder: tempfile::TempDir,
-    /// The small disks of some nodes; the data of all others are in `folder`.
+    directory: tempfile::TempDir,
+    /// The small disks of some nodes; the data of all others are in `directory`.
     places: BTreeMap<usize, PathBuf>,
 }
 
@@ -43,7 +43,7 @@ impl Cluster {
     /// Three nodes, none of them started.
     pub fn new() -> Cluster {
         tell("a new cluster");
-        let folder = tempfile::Builder::new().prefix("chronik-test-").tempdir().unwrap();
+        let directory = tempfile::Builder::new().prefix("chronik-test-").tempdir().unwrap();
         let [kafka, raft] = [(); 2].map(|()| [(); 3].map(|()| ports::reserve()));
         let links = Links::default();
         for own in 1..=3 {
@@ -53,19 +53,19 @@ impl Cluster {
                 let address = format!("addr = \"127.0.0.1:{kafka}\"\nraft_port = {port}");
                 writeln!(text, "[[peers]]\nid = {id}\n{address}").unwrap();
             }
-            std::fs::write(folder.path().join(format!("{own}.toml")), text).unwrap();
+            std::fs::write(directory.path().join(format!("{own}.toml")), text).unwrap();
         }
         let (ports, nodes) = (kafka.to_vec(), vec![None, None, None]);
-        Cluster { folder, links, ports, raft_ports: raft, nodes, places: BTreeMap::new() }
+        Cluster { directory, links, ports, raft_ports: raft, nodes, places: BTreeMap::new() }
     }
 
     /// Has a node that was not started yet keep its data on a small disk.
-    pub fn place(&mut self, node: usize, folder: PathBuf) {
-        self.places.insert(node, folder);
+    pub fn place(&mut self, node: usize, directory: PathBuf) {
+        self.places.insert(node, directory);
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Three nodes that serve.
@@ -82,7 +82,7 @@ impl Cluster {
             match &mut self.nodes[node - 1] {
                 Some(broker) => broker.begin_again(),
                 new => {
-                    let file = self.folder.path().join(format!("{node}.toml"));
+                    let file = self.directory.path().join(format!("{node}.toml"));
                     let port = self.ports[node - 1].to_string();
                     let file = file.display().to_string();
                     let mut arguments = vec!["--cluster-config", &file, "--kafka-port", &port];
@@ -90,20 +90,26 @@ impl Cluster {
                     if place.is_some() {
                         arguments.extend(["--disk-reserve-bytes", SMALL_RESERVE]);
                     }
-                    let place = place.map_or(self.folder.path(), PathBuf::as_path);
+                    let place = place.map_or(self.directory.path(), PathBuf::as_path);
                     *new = Some(Broker::begin_in(place, &arguments));
                 }
             }
         }
     }
 
-    /// Starts a node for the first time, on a host, with the data folder in `folder` and with further flags.
-    pub fn begin_at(&mut self, node: usize, host: Host, folder: tempfile::TempDir, flags: &[&str]) {
-        let file = self.folder.path().join(format!("{node}.toml")).display().to_string();
+    /// Starts a node for the first time, on a host, with the data directory in `directory` and with further flags.
+    pub fn begin_at(
+        &mut self,
+        node: usize,
+        host: Host,
+        directory: tempfile::TempDir,
+        flags: &[&str],
+    ) {
+        let file = self.directory.path().join(format!("{node}.toml")).display().to_string();
         let port = self.port(node).to_string();
         let port = if flags.contains(&"--listeners") { &[][..] } else { &["--kafka-port", &port] };
         let arguments = [&["--cluster-config", &file], port, flags].concat();
-        self.nodes[node - 1] = Some(Broker::begin_at(host, folder, &arguments));
+        self.nodes[node - 1] = Some(Broker::begin_at(host, directory, &arguments));
     }
 
     /// Waits until these nodes, which were begun, serve clients.

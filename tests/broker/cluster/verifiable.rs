@@ -42,7 +42,7 @@ impl VerifiableProducer {
         let libraries =
             libraries.expect("CHRONIK_TEST_KAFKA is not set: run tests/broker/cluster/run.sh");
         cluster.create_topic(topic, 3);
-        let settings = cluster.folder().join("producer.properties");
+        let settings = cluster.directory().join("producer.properties");
         std::fs::write(&settings, SETTINGS).unwrap();
         let mut command = Command::new("java");
         command.args(["-Xmx256M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]);

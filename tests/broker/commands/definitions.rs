@@ -164,7 +164,7 @@ fn a_mistake_names_its_line_and_changes_nothing() {
     let before = cluster.run("export");
     let good =
         topic("good", "") + &acl("eve", "\"all\"", "permission = \"deny\"\nresource = \"cluster\"");
-    std::fs::create_dir_all(cluster.registry.subject.folder.path().join("all/team")).unwrap();
+    std::fs::create_dir_all(cluster.registry.subject.directory.path().join("all/team")).unwrap();
     cluster.registry.subject.file("all/good.toml", good.as_bytes());
     let on_topics = "resource = \"topic\"\nname = \"a*\"";
     for (text, line, said) in [

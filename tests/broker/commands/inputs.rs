@@ -21,9 +21,9 @@ fn forms(clean: &str) -> [Vec<u8>; 4] {
     ]
 }
 
-fn check(folder: &Path, flags: &[&str], variables: &[(&str, &str)]) -> Command {
+fn check(directory: &Path, flags: &[&str], variables: &[(&str, &str)]) -> Command {
     let mut command = chronik();
-    command.args(["config", "check", "--output", "json"]).args(flags).current_dir(folder);
+    command.args(["config", "check", "--output", "json"]).args(flags).current_dir(directory);
     command.env("HOME", "/home/ada").envs(variables.iter().copied());
     command
 }
@@ -45,10 +45,10 @@ fn checked(mut command: Command) -> (Value, String) {
 
 #[test]
 fn a_configuration_file_reads_alike_however_it_is_saved() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let read = |name: &str, saved: &[u8]| {
-        std::fs::write(folder.path().join(name), saved).unwrap();
-        check(folder.path(), &["--config", name], &[])
+        std::fs::write(directory.path().join(name), saved).unwrap();
+        check(directory.path(), &["--config", name], &[])
     };
     let expected = json!({"rack": "süd", "log_retention_ms": 5_400_000, "data_dir": "/home/ada/d"});
     for (name, clean) in [
@@ -100,7 +100,7 @@ fn a_form_that_could_be_misread_is_refused_with_what_to_change() {
 
 #[test]
 fn variables_arrive_as_an_env_file_or_kubernetes_leaves_them() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let variables = [
         ("CHRONIK_DATA_DIR", "\"$HOME/my data\"\r"),
         ("CHRONIK_LOG_SEGMENT_BYTES", "'1.5Gi'"),
@@ -112,7 +112,7 @@ fn variables_arrive_as_an_env_file_or_kubernetes_leaves_them() {
         ("CHRONIK_KAFKA_PORT_9092_TCP_ADDR", "10.0.0.1"),
         ("KAFKA_SERVICE_HOST", "10.0.0.2"),
     ];
-    let (set, warnings) = checked(check(folder.path(), &[], &variables));
+    let (set, warnings) = checked(check(directory.path(), &[], &variables));
     let expected = json!({
         "data_dir": "/home/ada/my data", "log_segment_bytes": 3_u64 << 29, "num_partitions": 3,
         "log_filter": "warn,chronik_wal=debug", "advertised_addr": "kafka", "advertised_port": 29_092
@@ -123,17 +123,17 @@ fn variables_arrive_as_an_env_file_or_kubernetes_leaves_them() {
 
 #[test]
 fn what_is_ambiguous_stops_a_new_node_and_only_warns_one_with_data() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let doubtful =
         [["--log-retention-ms", "6M"], ["--log-filter", "info,verbose"], ["--rack", "\"a\""]];
     for flag in doubtful.iter().chain(&[["--data-dir", "$NO_SUCH_DISK/data"]]) {
         for command in [&["config", "check"][..], &["standalone"]] {
             let (code, said) =
-                refusal(output(chronik().args(command).args(flag).current_dir(&folder)));
+                refusal(output(chronik().args(command).args(flag).current_dir(&directory)));
             assert!(code == 2 && said.contains(flag[0]) && said.contains("ambiguous"), "{said}");
         }
     }
-    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 0);
     let mut subject = Subject::open(&[]);
     subject.broker.terminate();
     subject.broker.restart_with(&[&["--shards", "2"], doubtful.as_flattened()].concat());
@@ -144,11 +144,11 @@ fn what_is_ambiguous_stops_a_new_node_and_only_warns_one_with_data() {
 
 #[test]
 fn a_toml_value_that_is_no_text_is_not_silently_replaced() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("chronik.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("chronik.toml");
     let of_file = |line: &str| {
         std::fs::write(&file, line).unwrap();
-        check(folder.path(), &["--config", "chronik.toml"], &[])
+        check(directory.path(), &["--config", "chronik.toml"], &[])
     };
     for name in ["http_hosts", "retry_join", "join", "super_users", "ssl_cipher_suites"] {
         assert_eq!(checked(of_file(&format!("{name} = []"))).0, json!({}), "{name}");
@@ -185,30 +185,33 @@ fn a_toml_value_that_is_no_text_is_not_silently_replaced() {
 
 #[test]
 fn a_host_without_ca_certificates_is_named_as_the_cause() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let variables = [
         ("SSL_CERT_FILE", "/dev/null"),
-        ("SSL_CERT_DIR", folder.path().to_str().unwrap()),
+        ("SSL_CERT_DIR", directory.path().to_str().unwrap()),
         ("OBJECT_STORE_BACKEND", "s3"),
         ("S3_BUCKET", "backup"),
         ("S3_ENDPOINT", "http://localhost:1"),
         ("AWS_ACCESS_KEY_ID", "id"),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
     ];
-    let (code, said) = refusal(output(&mut check(folder.path(), &[], &variables)));
+    let (code, said) = refusal(output(&mut check(directory.path(), &[], &variables)));
     assert!(code == 2 && said.contains("install the package ca-certificates"), "{said}");
 }
 
 #[test]
 fn no_new_reading_leads_a_node_away_from_its_records() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let kafkas = [("CHRONIK_KAFKA_ENVIRONMENT", "true"), ("KAFKA_LOG_DIRS", "other")];
     for (place, variables) in [("~/d", &[("CHRONIK_DATA_DIR", "~/d")][..]), ("data", &kafkas)] {
-        std::fs::create_dir_all(folder.path().join(place).join("wal")).unwrap();
-        assert!(refusal(output(&mut check(folder.path(), &[], variables))).1.contains("ambiguous"));
-        // This command fails unless the folder that it has chosen exists.
-        let ended =
-            output(chronik().arg("inspect").envs(variables.iter().copied()).current_dir(&folder));
+        std::fs::create_dir_all(directory.path().join(place).join("wal")).unwrap();
+        assert!(refusal(output(&mut check(directory.path(), &[], variables)))
+            .1
+            .contains("ambiguous"));
+        // This command fails unless the directory that it has chosen exists.
+        let ended = output(
+            chronik().arg("inspect").envs(variables.iter().copied()).current_dir(&directory),
+        );
         assert!(
             !String::from_utf8_lossy(&ended.stderr).contains("there is no data directory"),
             "{place}"
@@ -218,7 +221,7 @@ fn no_new_reading_leads_a_node_away_from_its_records() {
 
 #[test]
 fn variables_of_kafka_are_named_or_take_effect_below_ours() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut variables = vec![
         ("KAFKA_LOG_RETENTION_HOURS", "-1"),
         ("KAFKA_CFG_NUM_PARTITIONS", "4"),
@@ -228,7 +231,7 @@ fn variables_of_kafka_are_named_or_take_effect_below_ours() {
         ("CHRONIK_NODE_ID", "7"),
     ];
     let ignoring = ["--kafka-environment=false"];
-    let (set, warnings) = checked(check(folder.path(), &ignoring, &variables));
+    let (set, warnings) = checked(check(directory.path(), &ignoring, &variables));
     assert_eq!(set, json!({"node_id": 7, "kafka_environment": false}));
     assert!(variables[..5].iter().all(|(name, _)| warnings.contains(name)), "{warnings}");
     assert!(
@@ -240,9 +243,9 @@ fn variables_of_kafka_are_named_or_take_effect_below_ours() {
         "node_id": 7, "log_retention_ms": -1, "num_partitions": 4, "kafka_environment": true,
         "advertised_listeners": "PLAINTEXT://kafka:9092"
     });
-    assert_eq!(checked(check(folder.path(), &[], &variables)).0, expected);
+    assert_eq!(checked(check(directory.path(), &[], &variables)).0, expected);
     let with = |more: &[(&str, &str)]| {
-        output(&mut check(folder.path(), &[], &[&variables[..], more].concat()))
+        output(&mut check(directory.path(), &[], &[&variables[..], more].concat()))
     };
     printed(with(&[("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://:9092")]));
     let of_broker =
@@ -256,17 +259,17 @@ fn variables_of_kafka_are_named_or_take_effect_below_ours() {
     .contains("ambiguous"));
     assert!(refusal(with(&[("CHRONIK_ADMIN_TOKEN_FILE", "\"\"")])).1.contains("admin_token_file"));
     variables.push(("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093,3@c:9093"));
-    assert!(refusal(output(&mut check(folder.path(), &[], &variables))).1.contains("set peers"));
+    assert!(refusal(output(&mut check(directory.path(), &[], &variables))).1.contains("set peers"));
 }
 
 #[test]
 fn a_broker_runs_from_the_file_of_kafka_which_converts_to_the_same_settings() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("server.properties");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("server.properties");
     let text = format!(
         "process.roles=broker,controller\nlisteners=PLAINTEXT://localhost:9092,CONTROLLER://:9093\n\
          controller.listener.names=CONTROLLER\nnum.io.threads=8\nnum.partitions=3\nlog.dirs={}/logs\n",
-        folder.path().display()
+        directory.path().display()
     );
     std::fs::write(&file, text).unwrap();
     let converted = printed(output(chronik().args(["config", "convert"]).arg(&file)));
@@ -274,15 +277,15 @@ fn a_broker_runs_from_the_file_of_kafka_which_converts_to_the_same_settings() {
         converted.contains("server.properties:4: num.io.threads has no effect: each core"),
         "{converted}"
     );
-    std::fs::write(folder.path().join("a.toml"), converted).unwrap();
-    let set = |name| checked(check(folder.path(), &["--config", name], &[])).0;
+    std::fs::write(directory.path().join("a.toml"), converted).unwrap();
+    let set = |name| checked(check(directory.path(), &["--config", name], &[])).0;
     assert_eq!(set("a.toml"), set("server.properties"));
 
     // The flag `--kafka-port` of the test overrules the port of the listener.
     let broker = Broker::start_on(move |command| _ = command.env("CHRONIK_CONFIG", &file), &[]);
     assert!(
         broker.log().contains("process.roles has no effect")
-            && folder.path().join("logs/layout").exists()
+            && directory.path().join("logs/layout").exists()
     );
     let created = output(chronik().args(["topic", "create", "orders", "-b", &broker.address()]));
     assert!(printed(created).contains("3 partitions"));
@@ -297,7 +300,7 @@ fn client_properties_and_certificates_are_read_as_java_reads_them() {
          sasl.jaas.config=ScramLoginModule required \\\n  username\\=admin \\\n  password = \"{PASSWORD}\";\n",
         subject.broker.port()
     );
-    let authority = std::fs::read_to_string(subject.folder.path().join("certs/ca.pem")).unwrap();
+    let authority = std::fs::read_to_string(subject.directory.path().join("certs/ca.pem")).unwrap();
     let list = |saved: &[u8]| {
         output(
             chronik()
@@ -362,7 +365,7 @@ fn the_exit_code_tells_of_a_full_disk_and_not_of_a_closed_pipe() {
     command
         .arg("standalone")
         .args(flags)
-        .current_dir(&subject.folder)
+        .current_dir(&subject.directory)
         .stdout(closed())
         .stderr(full());
     let mut mute = command.spawn().unwrap();

@@ -9,22 +9,22 @@ use crate::support::{chronik, eventually, output, ports, Broker};
 const SMALL: [&str; 6] =
     ["--shards", "1", "--wal-budget-bytes", "64MiB", "--disk-reserve-bytes", "0"];
 
-/// Starts a broker in `folder`, with this `server.properties` and these variables.
-fn begin(folder: &Path, properties: &str, variables: &[(&'static str, &str)]) -> Broker {
-    std::fs::create_dir_all(folder).unwrap();
-    std::fs::write(folder.join("server.properties"), properties).unwrap();
-    let (folder, variables) = (folder.to_owned(), variables.iter());
+/// Starts a broker in `directory`, with this `server.properties` and these variables.
+fn begin(directory: &Path, properties: &str, variables: &[(&'static str, &str)]) -> Broker {
+    std::fs::create_dir_all(directory).unwrap();
+    std::fs::write(directory.join("server.properties"), properties).unwrap();
+    let (directory, variables) = (directory.to_owned(), variables.iter());
     let variables = Vec::from_iter(variables.map(|(name, value)| (*name, value.to_string())));
     let host = move |command: &mut Command| {
         *command = chronik();
-        command.envs(variables.clone()).env("CHRONIK_DATA_DIR", folder.join("data"));
-        command.env("CHRONIK_CONFIG", folder.join("server.properties"));
+        command.envs(variables.clone()).env("CHRONIK_DATA_DIR", directory.join("data"));
+        command.env("CHRONIK_CONFIG", directory.join("server.properties"));
     };
     Broker::begin(Box::new(host), &std::env::temp_dir(), &[&["standalone"], &SMALL[..]].concat())
 }
 
-fn start(folder: &Path, properties: &str, variables: &[(&'static str, &str)]) -> Broker {
-    let mut broker = begin(folder, properties, variables);
+fn start(directory: &Path, properties: &str, variables: &[(&'static str, &str)]) -> Broker {
+    let mut broker = begin(directory, properties, variables);
     broker.wait_until_ready();
     broker
 }
@@ -36,16 +36,17 @@ fn assert_refused(mut broker: Broker, advice: &str) {
 }
 
 /// Runs a command with these client properties, which spaces separate.
-fn client(folder: &Path, port: u16, properties: &str, arguments: &[&str]) -> Output {
-    let file = private(&folder.join("client.properties"), properties.replace(' ', "\n").as_bytes());
+fn client(directory: &Path, port: u16, properties: &str, arguments: &[&str]) -> Output {
+    let file =
+        private(&directory.join("client.properties"), properties.replace(' ', "\n").as_bytes());
     let mut command = chronik();
     command.args(arguments).args(["-b", &format!("localhost:{port}"), "--command-config"]);
-    output(command.arg(file).current_dir(folder))
+    output(command.arg(file).current_dir(directory))
 }
 
 #[test]
 fn the_voters_of_combined_nodes_form_one_cluster() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let nodes = [1, 2, 3].map(|id| (id, ports::reserve(), ports::reserve()));
     let voters = nodes.map(|(id, _, controller)| format!("{id}@127.0.0.2:{controller}")).join(",");
     let mut brokers = nodes.map(|(id, port, controller)| {
@@ -54,10 +55,11 @@ fn the_voters_of_combined_nodes_form_one_cluster() {
              listeners=CONTROLLER://127.0.0.2:{controller},PLAINTEXT://127.0.0.1:{port}\n\
              controller.listener.names=CONTROLLER\nlog.cleanup.policy=compact\n"
         );
-        begin(&folder.path().join(id.to_string()), &properties, &[])
+        begin(&directory.path().join(id.to_string()), &properties, &[])
     });
     brokers.iter_mut().for_each(Broker::wait_until_ready);
-    let run = |node: usize, arguments: &[&str]| client(folder.path(), nodes[node].1, "", arguments);
+    let run =
+        |node: usize, arguments: &[&str]| client(directory.path(), nodes[node].1, "", arguments);
     printed(run(
         0,
         &["topic", "create", "orders", "--partitions", "3", "--replication-factor", "3"],
@@ -78,8 +80,8 @@ fn the_voters_of_combined_nodes_form_one_cluster() {
 
 #[test]
 fn each_listener_has_its_own_certificates_and_mechanisms_from_the_file_or_its_conversion() {
-    let folder = tempfile::tempdir().unwrap();
-    let (path, [mutual, plain, scram]) = (folder.path(), [(); 3].map(|()| ports::reserve()));
+    let directory = tempfile::tempdir().unwrap();
+    let (path, [mutual, plain, scram]) = (directory.path(), [(); 3].map(|()| ports::reserve()));
     for name in ["a", "b"] {
         std::fs::create_dir(path.join(name)).unwrap();
         let init = ["certs", "init", "--client", "alice"];
@@ -125,8 +127,8 @@ fn each_listener_has_its_own_certificates_and_mechanisms_from_the_file_or_its_co
 
 #[test]
 fn a_node_with_data_opens_nothing_that_release_0_2_kept_closed() {
-    let (folder, port) = (tempfile::tempdir().unwrap(), ports::reserve());
-    let path = folder.path();
+    let (directory, port) = (tempfile::tempdir().unwrap(), ports::reserve());
+    let path = directory.path();
     printed(output(chronik().args(["certs", "init"]).current_dir(path)));
     let properties = format!(
         "listeners=SSL://localhost:{port}\nadvertised.host.name=localhost\nssl.client.auth=required\n\
@@ -194,19 +196,19 @@ fn the_refusal_says_what_a_confirmation_would_change() {
 
 #[test]
 fn milliseconds_in_the_file_outrank_hours_in_a_variable() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("server.properties"), "log.retention.ms=-1\n").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("server.properties"), "log.retention.ms=-1\n").unwrap();
     let variables = [("CHRONIK_KAFKA_ENVIRONMENT", "true"), ("KAFKA_LOG_RETENTION_HOURS", "1")];
     let check = ["config", "check", "--config", "server.properties"];
-    let done = output(chronik().args(check).envs(variables).current_dir(folder.path()));
+    let done = output(chronik().args(check).envs(variables).current_dir(directory.path()));
     let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
     assert!(said.contains("it has no effect") && !said.contains("3600000"), "{said}");
 }
 
 #[test]
 fn what_cannot_take_effect_stops_a_new_node_and_warns_one_with_data() {
-    let folder = tempfile::tempdir().unwrap();
-    let (path, port) = (folder.path(), ports::reserve());
+    let directory = tempfile::tempdir().unwrap();
+    let (path, port) = (directory.path(), ports::reserve());
     let plain = format!("listeners=PLAINTEXT://127.0.0.1:{port}\n");
     let zookeeper = format!("{plain}zookeeper.connect=localhost:2181");
     let secured =
@@ -235,7 +237,7 @@ fn what_cannot_take_effect_stops_a_new_node_and_warns_one_with_data() {
 
 #[test]
 fn without_listeners_each_advertised_port_of_an_image_is_bound() {
-    let (folder, [inside, outside]) =
+    let (directory, [inside, outside]) =
         (tempfile::tempdir().unwrap(), [(); 2].map(|()| ports::reserve()));
     let advertised = format!("IN://localhost:{inside},OUT://localhost:{outside}");
     let variables = [
@@ -244,7 +246,7 @@ fn without_listeners_each_advertised_port_of_an_image_is_bound() {
         ("KAFKA_ADVERTISED_LISTENERS", &advertised),
         ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "IN:PLAINTEXT,OUT:PLAINTEXT"),
     ];
-    let _broker = start(folder.path(), "", &variables);
-    printed(client(folder.path(), inside, "", &["topic", "create", "orders"]));
-    assert!(printed(client(folder.path(), outside, "", &["topic", "list"])).contains("orders"));
+    let _broker = start(directory.path(), "", &variables);
+    printed(client(directory.path(), inside, "", &["topic", "create", "orders"]));
+    assert!(printed(client(directory.path(), outside, "", &["topic", "list"])).contains("orders"));
 }

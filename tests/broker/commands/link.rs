@@ -85,7 +85,7 @@ fn a_promoted_topic_keeps_its_validation_and_its_protection() {
     let source = Subject::open(&["--schema-registry-port", &registries[0]]);
     let address = format!("bootstrap.servers={}", source.broker.address());
     source.file("old.properties", address.as_bytes());
-    let sources = ["--link-sources-dir", source.folder.path().to_str().unwrap()];
+    let sources = ["--link-sources-dir", source.directory.path().to_str().unwrap()];
     source.run(&words("topic create orders --partitions 1 --config delete.protection.enable=true"));
     printed(source.feed(&words("produce orders"), b"a\n"));
     source.run(&words("topic alter orders --set confluent.value.schema.validation=true"));
@@ -114,7 +114,7 @@ fn a_client_setting_takes_effect_or_is_named() {
     let source = Subject::secured(&[]);
     let other = Subject::secured(&[]);
     let list = |trusted: &Subject, more: &str| {
-        let pem = std::fs::read_to_string(trusted.folder.path().join("certs/ca.pem")).unwrap();
+        let pem = std::fs::read_to_string(trusted.directory.path().join("certs/ca.pem")).unwrap();
         let text = format!(
             "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=admin\n\
              sasl.password=${{file:admin.properties:sasl.password}}\nssl.truststore.certificates={}\n{more}",
@@ -171,7 +171,7 @@ fn a_link_claims_nothing_that_it_has_not_checked() {
     let token = source.file("token", b"the admin token of the test");
     let target = Subject::open(&words(&format!(
         "--link-sources-dir {} --admin-token-file {} --acls-enabled --super-users User:ANONYMOUS",
-        source.folder.path().display(),
+        source.directory.path().display(),
         token.display()
     )));
     let link = |command: &str| {

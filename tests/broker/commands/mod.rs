@@ -39,7 +39,7 @@ pub struct Subject {
     /// The client properties of the super user `admin`, if the broker is secured.
     pub properties: Option<PathBuf>,
     /// For the files of a test.
-    pub folder: tempfile::TempDir,
+    pub directory: tempfile::TempDir,
 }
 
 /// Runs a test against an open broker, and then against a secured one.
@@ -51,15 +51,15 @@ pub fn on_both(test: impl Fn(&Subject)) {
 impl Subject {
     pub fn open(flags: &[&str]) -> Subject {
         let broker = Broker::start_with(&[&["--shards", "2"], flags].concat());
-        Subject { broker, properties: None, folder: tempfile::tempdir().unwrap() }
+        Subject { broker, properties: None, directory: tempfile::tempdir().unwrap() }
     }
 
     /// With TLS, SCRAM and ACLs.
     pub fn secured(flags: &[&str]) -> Subject {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(output(chronik().args(["certs", "init"]).current_dir(&folder)).status.success());
-        let password = private(&folder.path().join("password"), PASSWORD.as_bytes());
-        let keystore = folder.path().join("certs/server.pem");
+        let directory = tempfile::tempdir().unwrap();
+        assert!(output(chronik().args(["certs", "init"]).current_dir(&directory)).status.success());
+        let password = private(&directory.path().join("password"), PASSWORD.as_bytes());
+        let keystore = directory.path().join("certs/server.pem");
         let port = ports::reserve().to_string();
         let listeners = format!("SASL_SSL://127.0.0.1:{port}");
         let security = [
@@ -71,7 +71,7 @@ impl Subject {
             ["--super-users", "User:admin"],
         ];
         let broker = Broker::start_with(&[security.as_flattened(), flags].concat());
-        let mut subject = Subject { broker, properties: None, folder };
+        let mut subject = Subject { broker, properties: None, directory };
         subject.properties = Some(subject.properties_of("admin", PASSWORD));
         subject
     }
@@ -81,14 +81,14 @@ impl Subject {
         let text = format!(
             "security.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=SCRAM-SHA-512\n\
              sasl.username={user}\nsasl.password={password}\n",
-            self.folder.path().join("certs/ca.pem").display()
+            self.directory.path().join("certs/ca.pem").display()
         );
         self.file(&format!("{user}.properties"), text.as_bytes())
     }
 
     /// Writes a file that only its owner can read.
     pub fn file(&self, name: &str, content: &[u8]) -> PathBuf {
-        private(&self.folder.path().join(name), content)
+        private(&self.directory.path().join(name), content)
     }
 
     /// The program with these arguments, and with the broker and the credentials in its environment.

@@ -121,10 +121,10 @@ fn a_log_level_changes_for_a_time_and_never_silences_the_audit_log() {
 
 #[test]
 fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let [token, key] = ["planted-admin-token-0123456789", "planted-delegation-key-0123456789"];
     let files =
-        [token, key].map(|it| super::private(&folder.path().join(&it[8..13]), it.as_bytes()));
+        [token, key].map(|it| super::private(&directory.path().join(&it[8..13]), it.as_bytes()));
     let [token_file, key_file] = files.each_ref().map(|it| it.to_str().unwrap());
     let port = ports::reserve().to_string();
     let mut subject = Subject::secured(
@@ -149,7 +149,7 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
         .1
         .contains("admin token"));
     let report = |name: &str, flags: &[&str]| {
-        let file = folder.path().join(name);
+        let file = directory.path().join(name);
         let mut command = subject.command(&["bug-report", "cluster", "-b", &address, "--file"]);
         printed(output(command.arg(&file).args(flags).env("CHRONIK_ADMIN_TOKEN_FILE", token_file)));
         read(&file)
@@ -159,7 +159,7 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
     for part in ["version", "settings", "doctor", "log", "problems", "replicas", "metrics_after"] {
         assert!(!fields["nodes"][0][part].is_null(), "{part}");
     }
-    let pem = std::fs::read_to_string(subject.folder.path().join("certs/server.pem")).unwrap();
+    let pem = std::fs::read_to_string(subject.directory.path().join("certs/server.pem")).unwrap();
     let private = pem.lines().skip_while(|it| !it.contains("PRIVATE KEY")).nth(1).unwrap();
     for secret in ["planted", PASSWORD, private] {
         assert!(!plain.contains(secret) && !subject.broker.log().contains(secret), "{secret}");
@@ -179,10 +179,10 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
     assert!(hidden.contains("chronik_wal_bytes_total{shard=") && hidden.contains("CreateTopics"));
 
     subject.broker.kill();
-    let (file, data) = (folder.path().join("local"), subject.broker.data_dir());
+    let (file, data) = (directory.path().join("local"), subject.broker.data_dir());
     let mut command = chronik();
     command.args(["bug-report", "local", "--data-dir"]).arg(data).arg("--file").arg(&file);
-    let log = folder.path().join("log");
+    let log = directory.path().join("log");
     let line =
         "\u{feff}WARN http://u:planted@node/planted?planted and https://node/planted \"orders\"";
     // The limit of a line is in the middle of this password.
@@ -206,10 +206,13 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
 fn a_report_needs_no_quorum_and_names_what_it_lacks() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 1);
-    let (addresses, folder) = (cluster.addresses(), cluster.folder().to_owned());
+    let (addresses, directory) = (cluster.addresses(), cluster.directory().to_owned());
     let report = |name: &str| {
-        run_on(&addresses, &format!("bug-report cluster --file {}", folder.join(name).display()));
-        let (_, report) = read(&folder.join(name));
+        run_on(
+            &addresses,
+            &format!("bug-report cluster --file {}", directory.join(name).display()),
+        );
+        let (_, report) = read(&directory.join(name));
         let nodes = report["nodes"].as_array().unwrap().iter().map(|it| it["node_id"].clone());
         (Value::from_iter(nodes), report["missing"].to_string())
     };

@@ -7,10 +7,13 @@ use serde_json::json;
 use super::{on_both, printed, refusal, Subject};
 use crate::support::{chronik, output, ports};
 
-/// A command of a user whose home is the folder of the subject.
+/// A command of a user whose home is the directory of the subject.
 fn at_home(subject: &Subject, line: &str) -> Command {
     let mut command = chronik();
-    command.args(line.split(' ')).env("HOME", subject.folder.path()).env_remove("XDG_CONFIG_HOME");
+    command
+        .args(line.split(' '))
+        .env("HOME", subject.directory.path())
+        .env_remove("XDG_CONFIG_HOME");
     command
 }
 

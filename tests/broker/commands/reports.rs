@@ -2,7 +2,7 @@
 
 mod backup;
 mod cluster;
-mod folder;
+mod directory;
 pub(super) mod terminal;
 
 use std::process::{Command, Output};
@@ -25,16 +25,16 @@ struct Site {
 impl Site {
     /// Begins the first node, which may not serve yet.
     fn begin(is_secured: bool, flags: &str) -> Site {
-        let folder = tempfile::tempdir().unwrap();
-        printed(output(chronik().args(["certs", "init"]).current_dir(&folder)));
-        private(&folder.path().join("password"), PASSWORD.as_bytes());
-        private(&folder.path().join("token"), b"the admin token of the test\n");
+        let directory = tempfile::tempdir().unwrap();
+        printed(output(chronik().args(["certs", "init"]).current_dir(&directory)));
+        private(&directory.path().join("password"), PASSWORD.as_bytes());
+        private(&directory.path().join("token"), b"the admin token of the test\n");
         let admin_port = is_secured.then(ports::reserve);
         let admin = admin_port.map(|port| {
             format!("--admin-port {port} --admin-ssl-keystore-location certs/server.pem")
         });
-        let (broker, kafka_port) = node(&folder, admin.as_deref(), flags);
-        let mut subject = Subject { broker, properties: None, folder };
+        let (broker, kafka_port) = node(&directory, admin.as_deref(), flags);
+        let mut subject = Subject { broker, properties: None, directory };
         subject.properties = is_secured.then(|| subject.properties_of("admin", PASSWORD));
         Site { subject, kafka_port, admin_port }
     }
@@ -42,13 +42,13 @@ impl Site {
     /// Begins another node, and returns its Kafka port too. Its admin port has no TLS.
     fn another(&self, flags: &str) -> (Broker, u16) {
         let admin = self.admin_port.map(|_| format!("--admin-port {}", ports::reserve()));
-        node(&self.subject.folder, admin.as_deref(), flags)
+        node(&self.subject.directory, admin.as_deref(), flags)
     }
 
     /// Of a secured node, it names both the Kafka listener and the admin port.
     fn command(&self, line: &str) -> Command {
         let mut command = self.subject.command(&line.split(' ').collect::<Vec<_>>());
-        command.current_dir(&self.subject.folder);
+        command.current_dir(&self.subject.directory);
         let admin = self.admin_port.map(|port| format!(",https://localhost:{port}"));
         let places = format!("localhost:{}{}", self.kafka_port, admin.unwrap_or_default());
         command.env("CHRONIK_BOOTSTRAP_SERVER", places).env("SSL_CERT_FILE", "certs/ca.pem");
@@ -83,7 +83,7 @@ impl Site {
 }
 
 /// A node with its Kafka port. With the flags of an admin port, it is secured.
-fn node(folder: &tempfile::TempDir, admin: Option<&str>, flags: &str) -> (Broker, u16) {
+fn node(directory: &tempfile::TempDir, admin: Option<&str>, flags: &str) -> (Broker, u16) {
     let port = reserve_pair();
     let listener = match admin {
         None => format!("--kafka-port {port} --bind-addr 127.0.0.1"),
@@ -95,9 +95,9 @@ fn node(folder: &tempfile::TempDir, admin: Option<&str>, flags: &str) -> (Broker
     };
     let flags = format!("{listener} {flags} --advertised-addr localhost --shards 1");
     let flags: Vec<&str> = flags.split_whitespace().collect();
-    let folder = folder.path().to_owned();
+    let directory = directory.path().to_owned();
     let host = Box::new(move |command: &mut Command| {
-        command.current_dir(&folder);
+        command.current_dir(&directory);
     });
     (Broker::begin(host, &std::env::temp_dir(), &flags), port)
 }
@@ -122,23 +122,23 @@ fn assert_fields(object: &Value, names: &str) {
 
 #[test]
 fn certs_init_names_its_files_and_takes_a_time() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let init = |more: &[&str]| {
         let mut command = chronik();
         command.args(["certs", "init", "--dir", "~/tls", "--output", "json"]).args(more);
-        output(command.env("HOME", folder.path()).current_dir(&folder))
+        output(command.env("HOME", directory.path()).current_dir(&directory))
     };
     let first = document(init(&["--days", "2 years"]), 0);
     assert_fields(&first, "files");
     assert_fields(&first["files"][0], "path created purpose");
-    let key = folder.path().join("tls/ca.key");
+    let key = directory.path().join("tls/ca.key");
     assert_eq!(first["files"][0]["path"], key.to_str().unwrap());
     let saved_on_windows = std::fs::read_to_string(&key).unwrap().replace('\n', "\r\n");
     std::fs::write(&key, format!("\u{feff}{saved_on_windows}")).unwrap();
     let second = document(init(&["--client", "a, b"]), 0);
     let created = second["files"].as_array().unwrap().iter().map(|it| it["created"] == true);
     assert_eq!(created.collect::<Vec<_>>(), [false, false, false, false, false, true, true]);
-    assert!(folder.path().join("tls/client-b.pem").exists());
+    assert!(directory.path().join("tls/client-b.pem").exists());
     for wrong in ["0", "36h", "6M", "11y"] {
         assert_eq!(init(&["--days", wrong]).status.code(), Some(2), "{wrong}");
     }

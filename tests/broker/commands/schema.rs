@@ -34,7 +34,7 @@ impl Registry {
         output(
             command
                 .env("CHRONIK_SCHEMA_REGISTRY", &self.url)
-                .current_dir(&self.subject.folder)
+                .current_dir(&self.subject.directory)
                 .stdin(input),
         )
     }
@@ -228,10 +228,10 @@ fn a_group_commits_nothing_that_a_lost_registry_kept_from_being_printed() {
 
 #[test]
 fn the_credentials_of_the_brokers_are_used_but_never_without_their_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    printed(output(crate::support::chronik().args(["certs", "init"]).current_dir(&folder)));
+    let directory = tempfile::tempdir().unwrap();
+    printed(output(crate::support::chronik().args(["certs", "init"]).current_dir(&directory)));
     let [keystore, authority] =
-        ["server", "ca"].map(|it| format!("{}/certs/{it}.pem", folder.path().display()));
+        ["server", "ca"].map(|it| format!("{}/certs/{it}.pem", directory.path().display()));
     let registry = Registry::start(Subject::secured, &["--admin-ssl-keystore-location", &keystore]);
     let (subject, url) = (&registry.subject, registry.url.replace("http", "https"));
     let file = subject.properties.as_ref().unwrap();

@@ -9,7 +9,7 @@ use crate::support::{output, run};
 
 fn has(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|folder| folder.join(program).exists())
+    std::env::split_paths(&path).any(|directory| directory.join(program).exists())
 }
 
 #[test]
@@ -44,9 +44,9 @@ fn help_and_version_say_what_their_flags_say() {
 
 #[test]
 fn shells_complete_commands_flags_and_values() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let script = |shell: &str| {
-        let path = folder.path().join(shell);
+        let path = directory.path().join(shell);
         std::fs::write(&path, printed(run(&["completion", shell]))).unwrap();
         path
     };
@@ -78,8 +78,8 @@ fn shells_complete_commands_flags_and_values() {
 
 #[test]
 fn every_command_has_a_page_that_renders() {
-    let folder = tempfile::tempdir().unwrap();
-    let pages = folder.path().join("man/man1");
+    let directory = tempfile::tempdir().unwrap();
+    let pages = directory.path().join("man/man1");
     printed(run(&["man", "--dir", pages.to_str().unwrap()]));
     let read = |name: &str| std::fs::read_to_string(pages.join(format!("{name}.1"))).unwrap();
     assert_eq!(read("chronik-server-topic-create"), printed(run(&["man", "topic", "create"])));

@@ -100,10 +100,10 @@ fn the_admin_port_of_an_open_broker_asks_for_its_token() {
 
 #[test]
 fn a_session_over_https_is_never_sent_without_it() {
-    let (file, port, folder) = (secret_file(), ports::reserve(), tempfile::tempdir().unwrap());
-    let made = output(chronik().args(["certs", "init"]).current_dir(&folder));
+    let (file, port, directory) = (secret_file(), ports::reserve(), tempfile::tempdir().unwrap());
+    let made = output(chronik().args(["certs", "init"]).current_dir(&directory));
     assert!(made.status.success(), "{made:?}");
-    let keys = folder.path().join("certs/server.pem");
+    let keys = directory.path().join("certs/server.pem");
     let flags = format!(
         "--admin-port {port} --admin-token-file {} --admin-ssl-keystore-location {}",
         file.path().display(),
@@ -113,7 +113,7 @@ fn a_session_over_https_is_never_sent_without_it() {
     let curl = |path: &str, more: &[&str]| {
         let mut command = Command::new("curl");
         command.args("--noproxy * -isS --cacert certs/ca.pem -b jar -c jar".split(' ')).args(more);
-        command.arg(format!("https://localhost:{port}/api/v1{path}")).current_dir(&folder);
+        command.arg(format!("https://localhost:{port}/api/v1{path}")).current_dir(&directory);
         let done = output(&mut command);
         assert!(done.status.success(), "{done:?}");
         String::from_utf8(done.stdout).unwrap()
@@ -206,11 +206,11 @@ fn assert_denied(alice: &Api, offsets: Value) {
 
 #[test]
 fn an_unprotected_raft_port_carries_neither_requests_nor_sessions() {
-    let folder = tempfile::tempdir().unwrap();
-    assert!(output(chronik().args(["certs", "init"]).current_dir(&folder)).status.success());
+    let directory = tempfile::tempdir().unwrap();
+    assert!(output(chronik().args(["certs", "init"]).current_dir(&directory)).status.success());
     let (_cluster, [one, two, _]) = secured(&format!(
         "--raft-ssl-mode allowed --raft-ssl-keystore-location {at}/node.pem --raft-ssl-truststore-location {at}/ca.pem",
-        at = folder.path().join("certs").display()
+        at = directory.path().join("certs").display()
     ));
     let admin = Api::signed_in(one, json!({ "user": "admin", "password": PASSWORD }));
     let refused = admin.expect(409, "POST /topics/mine/records", admin.for_node_two("v"));

@@ -226,13 +226,13 @@ fn a_group_leads_to_its_open_transaction_its_quota_and_its_last_fetch() {
 
 #[test]
 fn a_plaintext_raft_port_tells_nothing_about_clients() {
-    let folder = tempfile::tempdir().unwrap();
-    printed(output(chronik().args(["certs", "init"]).current_dir(&folder)));
+    let directory = tempfile::tempdir().unwrap();
+    printed(output(chronik().args(["certs", "init"]).current_dir(&directory)));
     let stage = Stage::start(&format!(
         "--raft-ssl-mode allowed --raft-ssl-name localhost \
          --raft-ssl-keystore-location {0}/certs/server.pem \
          --raft-ssl-truststore-location {0}/certs/ca.pem",
-        folder.path().display()
+        directory.path().display()
     ));
     let found = stage.diagnose("admin", "--user admin");
     assert_eq!((&found["silent_nodes"], &found["is_complete"]), (&json!([2, 3]), &json!(false)));

@@ -24,8 +24,8 @@ fn assert_backend(broker: &Broker, backend: &str, reason: &str) {
 }
 
 fn assert_refused(host: fn(&mut Command)) {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     for command in ["standalone", "doctor"] {
         let host = |command: &mut Command| host(command.env("CHRONIK_IO_BACKEND", "io_uring"));
         let flags = [command, "--kafka-port", "0", "--data-dir", data.to_str().unwrap()];

@@ -156,7 +156,7 @@ fn killed_with_many_shards(container: &Container) -> Broker {
 }
 
 #[test]
-fn a_folder_of_more_shards_than_the_quota_opens_whole() {
+fn a_directory_of_more_shards_than_the_quota_opens_whole() {
     let container = Container::new();
     let mut broker = killed_with_many_shards(&container);
     broker.restart_with(&[]);
@@ -165,7 +165,7 @@ fn a_folder_of_more_shards_than_the_quota_opens_whole() {
 }
 
 #[test]
-fn a_folder_whose_logs_cannot_be_moved_keeps_its_shards() {
+fn a_directory_whose_logs_cannot_be_moved_keeps_its_shards() {
     if cpus().len() == 1 {
         return eprintln!("NOT CHECKED: no quota lowers the number of shards on a single CPU");
     }

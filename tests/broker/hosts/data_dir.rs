@@ -8,13 +8,13 @@ use std::process::Command;
 use super::{assert_records, line, screen, succeeds, write_records};
 use crate::support::{ports, Broker};
 
-/// The text of each, how it begins a variable, and its default folder.
+/// The text of each, how it begins a variable, and its default directory.
 const STARTERS: [(&str, &str, &str); 2] = [
     (include_str!("../../../deploy/chronik.service"), "Environment=", "/var/lib/chronik"),
     (include_str!("../../../deploy/Containerfile"), "ENV ", "/data"),
 ];
 
-/// A machine on which the folder `default` stands for the default folder of a starter.
+/// A machine on which the directory `default` stands for the default directory of a starter.
 struct Installation {
     root: tempfile::TempDir,
     variables: Vec<(String, String)>,
@@ -49,19 +49,19 @@ impl Installation {
         }
     }
 
-    /// Every command works on this folder, which has the records of `write_records`.
-    fn assert_commands_use(&self, folder: &Path) {
-        let folder = folder.to_str().unwrap();
+    /// Every command works on this directory, which has the records of `write_records`.
+    fn assert_commands_use(&self, directory: &Path) {
+        let directory = directory.to_str().unwrap();
         let listed = succeeds(self.host(), &["config", "check"]);
-        assert!(listed.contains(&format!("\ndata_dir = \"{folder}\"")), "{listed}");
+        assert!(listed.contains(&format!("\ndata_dir = \"{directory}\"")), "{listed}");
         let said = succeeds(self.host(), &["doctor", "--disk-reserve-bytes", "0"]);
-        assert_eq!(line(&said, "data directory"), format!("data directory ok {folder}"));
+        assert_eq!(line(&said, "data directory"), format!("data directory ok {directory}"));
         let json = succeeds(self.host(), &["doctor", "--disk-reserve-bytes=0", "--output=json"]);
         assert!(json.contains("\"data folder\""), "a released name has changed: {json}");
         assert!(succeeds(self.host(), &["inspect"]).contains("kept"));
-        fs::remove_file(Path::new(folder).join("lock")).unwrap();
+        fs::remove_file(Path::new(directory).join("lock")).unwrap();
         succeeds(self.host(), &["repair", "--yes"]);
-        assert!(Path::new(folder).join("lock").exists(), "repair has locked another folder");
+        assert!(Path::new(directory).join("lock").exists(), "repair has locked another folder");
     }
 }
 

@@ -50,10 +50,10 @@ fn every_port_of_a_plain_node_is_on_loopback_for_both_versions_of_ip() {
 
 #[test]
 fn a_port_that_is_taken_on_any_loopback_address_prevents_the_start() {
-    let (folder, port) = (tempfile::tempdir().unwrap(), ports::reserve());
+    let (directory, port) = (tempfile::tempdir().unwrap(), ports::reserve());
     let taken = TcpListener::bind((loopback().pop().unwrap(), port)).unwrap();
     let line = format!("standalone --kafka-port {port}");
-    let ended = output(chronik().args(words(&line)).current_dir(&folder));
+    let ended = output(chronik().args(words(&line)).current_dir(&directory));
     let said = String::from_utf8(ended.stderr).unwrap();
     assert!(said.contains(&format!("cannot listen on {}", taken.local_addr().unwrap())), "{said}");
 }

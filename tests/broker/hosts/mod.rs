@@ -1,5 +1,5 @@
 //! The broker on hosts that differ from a developer's: without io_uring, in a container with limits,
-//! installed with a default data folder.
+//! installed with a default data directory.
 
 mod backends;
 mod containers;

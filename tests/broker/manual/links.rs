@@ -1,7 +1,7 @@
 //! Links, anchors and paths in the Markdown files lead somewhere, and the manual's index leads to every
 //! page of the manual.
 //!
-//! A path is a word of code that begins with a top folder of the repository, or that ends like a
+//! A path is a word of code that begins with a top directory of the repository, or that ends like a
 //! source file and has a slash. The second kind may be the end of a longer path.
 
 use std::collections::BTreeSet;
@@ -9,21 +9,21 @@ use std::path::Path;
 
 use super::{read, root};
 
-/// Folders that builds and the README's examples make.
+/// Directories that builds and the README's examples make.
 const UNTRACKED: [&str; 7] = ["target", "node_modules", "data", "data1", "data2", "data3", "certs"];
 const SOURCE_ENDINGS: [&str; 4] = [".rs", ".md", ".sh", ".py"];
 
-/// All files and folders, relative to the root.
+/// All files and directories, relative to the root.
 fn tree() -> BTreeSet<String> {
-    let (mut found, mut folders) = (BTreeSet::new(), vec![root().to_owned()]);
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+    let (mut found, mut directories) = (BTreeSet::new(), vec![root().to_owned()]);
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(directory).unwrap().map(Result::unwrap) {
             let name = entry.file_name().to_string_lossy().into_owned();
             if UNTRACKED.contains(&&*name) || name.starts_with('.') && name != ".ci" {
                 continue;
             }
             found.insert(entry.path().strip_prefix(root()).unwrap().display().to_string());
-            folders.extend(entry.file_type().unwrap().is_dir().then(|| entry.path()));
+            directories.extend(entry.file_type().unwrap().is_dir().then(|| entry.path()));
         }
     }
     found
@@ -59,20 +59,20 @@ fn links(prose: &str) -> impl Iterator<Item = &str> {
 
 /// The links and paths of `page` that lead nowhere, if it is stored as the file `name`.
 fn dead_ends(name: &str, page: &str, tree: &BTreeSet<String>) -> Vec<String> {
-    let folder = root().join(name).parent().unwrap().to_owned();
+    let directory = root().join(name).parent().unwrap().to_owned();
     let is_good_link = |link: &&str| match link.split_once('#') {
-        None => folder.join(link).exists(),
+        None => directory.join(link).exists(),
         Some(("", anchor)) => anchors(page).iter().any(|found| found == anchor),
-        Some((file, anchor)) => std::fs::read_to_string(folder.join(file))
+        Some((file, anchor)) => std::fs::read_to_string(directory.join(file))
             .is_ok_and(|other| anchors(&other).iter().any(|found| found == anchor)),
     };
     let (prose, code) = prose_and_code(page);
     let words = code.iter().flat_map(|code| code.split([' ', '(', ')', '"', '\'', ',', ':']));
-    let dead_paths = words.filter(|word| is_dead_path(word, &folder, tree));
+    let dead_paths = words.filter(|word| is_dead_path(word, &directory, tree));
     links(&prose).filter(|link| !is_good_link(link)).chain(dead_paths).map(str::to_owned).collect()
 }
 
-fn is_dead_path(word: &str, folder: &Path, tree: &BTreeSet<String>) -> bool {
+fn is_dead_path(word: &str, directory: &Path, tree: &BTreeSet<String>) -> bool {
     let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
     let Some((first, _)) = word.split_once('/').filter(|_| is_plain) else { return false };
     let path = word.trim_end_matches('/');
@@ -80,7 +80,7 @@ fn is_dead_path(word: &str, folder: &Path, tree: &BTreeSet<String>) -> bool {
     let ending = format!("/{path}");
     is_path
         && !tree.contains(path)
-        && !folder.join(path).exists()
+        && !directory.join(path).exists()
         && !tree.iter().any(|found| found.ends_with(&ending))
 }
 

@@ -35,8 +35,8 @@ fn a_grant_cordons_and_a_move_of_the_balancer_open_whole_and_go_on() {
             let setup = Setup::of(release);
             let mut cluster = Cluster::new();
             let open = |cluster: &mut Cluster, node| {
-                let folder = unpack(release, &format!("{name}-{node}"));
-                begin(cluster, node, Box::new(|_| {}), folder, &setup);
+                let directory = unpack(release, &format!("{name}-{node}"));
+                begin(cluster, node, Box::new(|_| {}), directory, &setup);
             };
             [1, 3].into_iter().for_each(|node| open(&mut cluster, node));
             cluster.wait_for(&[1, 3]);
@@ -96,11 +96,11 @@ pub fn record(release: &str, program: &Path, ending: &str) {
     let name = format!("level-10-{ending}");
     let mut cluster = Cluster::new();
     for node in 1..=3 {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         if node == 1 {
-            std::fs::create_dir(folder.path().join("second")).unwrap();
+            std::fs::create_dir(directory.path().join("second")).unwrap();
         }
-        begin(&mut cluster, node, running(program), folder, &setup);
+        begin(&mut cluster, node, running(program), directory, &setup);
     }
     cluster.wait_until_ready();
     eventually("all are listed", || (1..=3).all(|node| cluster.brokers(node).len() == 3));
@@ -152,9 +152,9 @@ fn store_imbalance(nodes: &Nodes) {
     wait_for_cordons(json!([3]));
 }
 
-/// Starts a node in its folder, so that it finds [`SECOND`].
-fn begin(cluster: &mut Cluster, node: usize, host: Host, folder: TempDir, setup: &Setup) {
-    let directory = folder.path().to_owned();
+/// Starts a node in its directory, so that it finds [`SECOND`].
+fn begin(cluster: &mut Cluster, node: usize, host: Host, dir: TempDir, setup: &Setup) {
+    let directory = dir.path().to_owned();
     let host: Host = Box::new(move |command| {
         host(command);
         command.current_dir(&directory);
@@ -164,7 +164,7 @@ fn begin(cluster: &mut Cluster, node: usize, host: Host, folder: TempDir, setup:
         flags.extend(["--more-data-dirs", SECOND]);
     }
     flags.push("--raft-trusted-network=true");
-    cluster.begin_at(node, host, folder, &flags);
+    cluster.begin_at(node, host, dir, &flags);
 }
 
 fn describe(nodes: &Nodes) -> String {

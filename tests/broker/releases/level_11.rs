@@ -240,12 +240,12 @@ struct Strict {
 impl Strict {
     fn new(release: &str) -> Strict {
         let (cluster, admin_ports) = (Cluster::new(), [(); 3].map(|()| ports::reserve()));
-        printed(output(chronik().args(["certs", "init"]).current_dir(cluster.folder())));
+        printed(output(chronik().args(["certs", "init"]).current_dir(cluster.directory())));
         Strict { cluster, setup: Setup::of(release), admin_ports, password: secret_file() }
     }
 
-    fn begin(&mut self, node: usize, host: Host, folder: TempDir) {
-        let certs = self.cluster.folder().join("certs").display().to_string();
+    fn begin(&mut self, node: usize, host: Host, directory: TempDir) {
+        let certs = self.cluster.directory().join("certs").display().to_string();
         let own = [
             "--listeners".to_owned(),
             format!("SASL_SSL://{}", self.cluster.address(node)),
@@ -259,7 +259,7 @@ impl Strict {
         flags.retain(|flag| !flag.starts_with("--super-users"));
         flags.extend(["--super-users=User:admin", "--sasl-enabled-mechanisms=PLAIN,SCRAM-SHA-512"]);
         flags.extend(as_strs(&own));
-        self.cluster.begin_at(node, host, folder, &flags);
+        self.cluster.begin_at(node, host, directory, &flags);
     }
 
     /// Plaintext ports whose connections have this user's rights.

@@ -26,10 +26,10 @@ fn holes_spares_and_cached_writes_open_whole_and_go_on() {
             let setup = Setup::of(release);
             let mut cluster = Cluster::new();
             for node in 1..=3 {
-                let folder = unpack(release, &format!("{name}-{node}"));
+                let directory = unpack(release, &format!("{name}-{node}"));
                 // Before the start, because a node at once fills holes that are older than a day.
-                assert_holes_are_readable(&folder.path().join("data"), 0);
-                cluster.begin_at(node, Box::new(|_| {}), folder, &flags(&setup, node));
+                assert_holes_are_readable(&directory.path().join("data"), 0);
+                cluster.begin_at(node, Box::new(|_| {}), directory, &flags(&setup, node));
             }
             cluster.wait_until_ready();
             let nodes = Nodes::of_cluster(&cluster);
@@ -76,8 +76,8 @@ pub fn record(release: &str, program: &Path, ending: &str) {
     let name = format!("level-9-{ending}");
     let mut cluster = Cluster::new();
     for node in 1..=3 {
-        let folder = tempfile::tempdir().unwrap();
-        cluster.begin_at(node, running(program), folder, &flags(&setup, node));
+        let directory = tempfile::tempdir().unwrap();
+        cluster.begin_at(node, running(program), directory, &flags(&setup, node));
     }
     cluster.wait_until_ready();
     eventually("all are listed", || (1..=3).all(|node| cluster.brokers(node).len() == 3));

@@ -1,6 +1,6 @@
 //! The two promises: what a release has stored opens whole, and what a script has used stays.
 //!
-//! `tests/releases/COMMIT` has data folders that the binary of that release has written, what it served from
+//! `tests/releases/COMMIT` has data directories that the binary of that release has written, what it served from
 //! them, and the names of its interface. `tests/releases/add` records them for the next release.
 
 mod api;
@@ -85,14 +85,14 @@ fn has_policy(release: &str) -> bool {
     has_grants(release) && release != WITH_GRANTS
 }
 
-fn folder_of(release: &str) -> PathBuf {
+fn directory_of(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(release)
 }
 
 fn releases() -> Vec<String> {
-    let entries = folder_of("").read_dir().unwrap().map(Result::unwrap);
-    let folders = entries.filter(|entry| entry.path().is_dir());
-    let names: Vec<_> = folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
+    let entries = directory_of("").read_dir().unwrap().map(Result::unwrap);
+    let directories = entries.filter(|entry| entry.path().is_dir());
+    let names: Vec<_> = directories.map(|entry| entry.file_name().into_string().unwrap()).collect();
     assert!([
         FIRST,
         BEFORE_LEVELS,
@@ -108,15 +108,15 @@ fn releases() -> Vec<String> {
     names
 }
 
-/// A new folder with the data folder of this archive.
+/// A new directory with the data directory of this archive.
 fn unpack(release: &str, name: &str) -> TempDir {
-    let folder = tempfile::Builder::new().prefix("chronik-test-").tempdir().unwrap();
-    let archive = folder_of(release).join(format!("{name}.tar.gz"));
+    let directory = tempfile::Builder::new().prefix("chronik-test-").tempdir().unwrap();
+    let archive = directory_of(release).join(format!("{name}.tar.gz"));
     let mut tar = Command::new("tar");
     let unpacked =
-        output(tar.arg("--no-same-owner").arg("-xzf").arg(archive).arg("-C").arg(folder.path()));
+        output(tar.arg("--no-same-owner").arg("-xzf").arg(archive).arg("-C").arg(directory.path()));
     assert!(unpacked.status.success(), "{unpacked:?}");
-    folder
+    directory
 }
 
 fn files_below(directory: &Path) -> Vec<PathBuf> {
@@ -125,7 +125,7 @@ fn files_below(directory: &Path) -> Vec<PathBuf> {
 }
 
 fn recorded(release: &str, name: &str) -> String {
-    std::fs::read_to_string(folder_of(release).join(format!("{name}.txt"))).unwrap()
+    std::fs::read_to_string(directory_of(release).join(format!("{name}.txt"))).unwrap()
 }
 
 /// Compares everything that the nodes serve with what the release has served.
@@ -136,8 +136,8 @@ fn assert_whole(setup: &Setup, nodes: &Nodes, name: &str) {
 }
 
 fn open_node(setup: &Setup, name: &str) -> Broker {
-    let folder = unpack(&setup.release, name);
-    let mut broker = Broker::begin_at(Box::new(|_| {}), folder, &setup.flags(1));
+    let directory = unpack(&setup.release, name);
+    let mut broker = Broker::begin_at(Box::new(|_| {}), directory, &setup.flags(1));
     broker.wait_until_ready();
     broker
 }
@@ -145,8 +145,8 @@ fn open_node(setup: &Setup, name: &str) -> Broker {
 fn open_cluster(setup: &Setup, name: &str) -> Cluster {
     let mut cluster = Cluster::new();
     for node in 1..=3 {
-        let folder = unpack(&setup.release, &format!("{name}-{node}"));
-        cluster.begin_at(node, Box::new(|_| {}), folder, &setup.member_flags(node));
+        let directory = unpack(&setup.release, &format!("{name}-{node}"));
+        cluster.begin_at(node, Box::new(|_| {}), directory, &setup.member_flags(node));
     }
     cluster.wait_until_ready();
     cluster
@@ -200,8 +200,8 @@ fn a_cluster_of_every_release_opens_whole_and_goes_on() {
 
 #[test]
 fn only_a_start_migrates_and_the_tools_say_so() {
-    let folder = unpack(FIRST, "node-killed");
-    let data = folder.path().join("data");
+    let directory = unpack(FIRST, "node-killed");
+    let data = directory.path().join("data");
     let layout = std::fs::read(data.join("layout")).unwrap();
     let said = |arguments: &[&str]| {
         let ended = run(&[arguments, &["--data-dir", data.to_str().unwrap()]].concat());

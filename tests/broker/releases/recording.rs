@@ -1,4 +1,4 @@
-//! Records a release for `tests/releases/add`: its binary writes the data folders that later ones must open.
+//! Records a release for `tests/releases/add`: its binary writes the data directories that later ones must open.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use super::levels::wait_for_highest_level;
 use super::links::Source;
 use super::nodes::Nodes;
 use super::setup::Setup;
-use super::{contents, files_below, folder_of, has_levels, has_links, healing, offline};
+use super::{contents, directory_of, files_below, has_levels, has_links, healing, offline};
 use super::{has_grants, has_holes, has_policy, level_10, level_11, level_9};
 use super::{mirrors, surface, tiered, workload, ENDINGS, FIRST};
 use crate::cluster::Cluster;
@@ -24,9 +24,9 @@ pub fn given() -> (String, PathBuf) {
 #[ignore = "tests/releases/add runs it"]
 fn record() {
     let (release, program) = given();
-    std::fs::create_dir_all(folder_of(&release)).unwrap();
+    std::fs::create_dir_all(directory_of(&release)).unwrap();
     // An archive that exists is evidence, and is never recorded again.
-    let lacks = |name: &str| !folder_of(&release).join(format!("{name}.txt")).exists();
+    let lacks = |name: &str| !directory_of(&release).join(format!("{name}.txt")).exists();
     if lacks("surface") {
         record_basics(&release, &program);
     }
@@ -154,8 +154,8 @@ fn record_cluster(
     metrics
 }
 
-pub fn is_compacted(folder: &Path) -> bool {
-    files_below(folder).iter().any(|file| file.ends_with("compaction"))
+pub fn is_compacted(directory: &Path) -> bool {
+    files_below(directory).iter().any(|file| file.ends_with("compaction"))
 }
 
 pub fn end(broker: &mut Broker, ending: &str) {
@@ -166,7 +166,7 @@ pub fn end(broker: &mut Broker, ending: &str) {
 }
 
 pub fn store(release: &str, name: &str, text: &str) {
-    std::fs::write(folder_of(release).join(format!("{name}.txt")), text).unwrap();
+    std::fs::write(directory_of(release).join(format!("{name}.txt")), text).unwrap();
 }
 
 /// The file `lock` names this machine, and means nothing.
@@ -182,7 +182,7 @@ pub fn pack(release: &str, name: &str, broker: &Broker) {
         "gzip -9",
         "-cf",
     ]);
-    tar.arg(folder_of(release).join(format!("{name}.tar.gz")));
+    tar.arg(directory_of(release).join(format!("{name}.tar.gz")));
     let parent = broker.data_dir().parent().unwrap().to_owned();
     let directories = parent.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
     let packed = output(tar.arg("-C").arg(&parent).args(directories.collect::<BTreeSet<_>>()));

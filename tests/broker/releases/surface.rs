@@ -106,8 +106,8 @@ fn variables(text: &str) -> impl Iterator<Item = String> + '_ {
 }
 
 fn exit_codes(program: &Path, used_port: u16) -> Lines {
-    let folder = tempfile::tempdir().unwrap();
-    let data = format!("--data-dir={}", folder.path().display());
+    let directory = tempfile::tempdir().unwrap();
+    let data = format!("--data-dir={}", directory.path().display());
     let (used, free) = (format!("--kafka-port={used_port}"), ports::reserve());
     let (nobody, free) = (format!("127.0.0.1:{free}"), format!("--kafka-port={free}"));
     let cases: [(&str, &[&str]); 5] = [

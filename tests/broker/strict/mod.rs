@@ -373,8 +373,8 @@ fn a_replaced_admin_token_ends_in_every_mode() {
 
 #[test]
 fn doctor_lists_what_the_strict_profile_refuses() {
-    let folder = tempfile::tempdir().unwrap();
-    let run = |line| output(chronik().args(words(line)).current_dir(&folder));
+    let directory = tempfile::tempdir().unwrap();
+    let run = |line| output(chronik().args(words(line)).current_dir(&directory));
     let listed =
         String::from_utf8(run("doctor --bind-addr 0.0.0.0 --admin-port 1").stdout).unwrap();
     let (code, refused) =

@@ -25,13 +25,13 @@ struct Switching {
 impl Switching {
     fn start() -> Switching {
         let cluster = Cluster::new();
-        certs(cluster.folder(), "--node 1,2,3,4");
+        certs(cluster.directory(), "--node 1,2,3,4");
         let kafka = [cluster.port(1), cluster.port(2), cluster.port(3), reserve_pair()];
         let ports = kafka.map(|port| (port, ports::reserve()));
         let mut it = Switching { cluster, ports, secret: secret_file(), changes: 0 };
         for node in 1..=3 {
-            let (flags, folder) = (it.flags(node, "off", node), tempfile::tempdir().unwrap());
-            it.cluster.begin_at(node, Box::new(|_| {}), folder, &words(&flags));
+            let (flags, directory) = (it.flags(node, "off", node), tempfile::tempdir().unwrap());
+            it.cluster.begin_at(node, Box::new(|_| {}), directory, &words(&flags));
         }
         it.cluster.wait_until_ready();
         it
@@ -44,7 +44,7 @@ impl Switching {
             "--listeners SASL_PLAINTEXT://127.0.0.1:{kafka} --admin-port {admin} \
              --super-users User:admin --initial-password-file {secret} --admin-token-file {secret}"
         );
-        let certs = self.cluster.folder().join("certs");
+        let certs = self.cluster.directory().join("certs");
         match (mode, certs.display()) {
             ("off", _) => format!("{common} --raft-trusted-network true"),
             (_, certs) => format!(
@@ -55,7 +55,7 @@ impl Switching {
     }
 
     fn restart(&mut self, node: usize, mode: &str, bound: usize) {
-        let file = self.cluster.folder().join(format!("{node}.toml"));
+        let file = self.cluster.directory().join(format!("{node}.toml"));
         let line = format!("--cluster-config {} {}", file.display(), self.flags(node, mode, bound));
         self.cluster.node(node).terminate();
         self.cluster.node(node).restart_with(&words(&line));
@@ -93,7 +93,7 @@ impl Switching {
         let line = format!(
             "--node-id 4 --shards 1 --advertised-addr 127.0.0.1 --join 127.0.0.1:{seed} {own}"
         );
-        Broker::begin_in(self.cluster.folder(), &words(&line))
+        Broker::begin_in(self.cluster.directory(), &words(&line))
     }
 }
 

@@ -12,52 +12,52 @@ use crate::console::access::{secret_file, PASSWORD};
 use crate::support::http::{request_with, try_get};
 use crate::support::{chronik, eventually, output, ports, Broker};
 
-pub(super) fn certs(folder: &Path, flags: &str) {
-    printed(output(chronik().args(words(&format!("certs init {flags}"))).current_dir(folder)));
+pub(super) fn certs(directory: &Path, flags: &str) {
+    printed(output(chronik().args(words(&format!("certs init {flags}"))).current_dir(directory)));
 }
 
 /// A second directory of certificates from the same authority.
-fn copy_authority(folder: &Path, to: &str) {
-    std::fs::create_dir(folder.join(to)).unwrap();
+fn copy_authority(directory: &Path, to: &str) {
+    std::fs::create_dir(directory.join(to)).unwrap();
     for name in ["ca.pem", "ca.key"] {
-        std::fs::copy(folder.join("certs").join(name), folder.join(to).join(name)).unwrap();
+        std::fs::copy(directory.join("certs").join(name), directory.join(to).join(name)).unwrap();
     }
 }
 
 #[test]
 fn only_a_new_cluster_gets_a_new_name() {
-    let folder = tempfile::tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name);
+    let directory = tempfile::tempdir().unwrap();
+    let at = |name: &str| directory.path().join(name);
     let name = |of: &str| std::fs::read_to_string(at(of).join("node.name")).unwrap();
-    certs(folder.path(), "--dir certs");
+    certs(directory.path(), "--dir certs");
     let first = name("certs");
     for lost in ["certs/node.pem", "certs/node.name"] {
         std::fs::remove_file(at(lost)).unwrap();
-        certs(folder.path(), "--dir certs");
+        certs(directory.path(), "--dir certs");
         assert_eq!(name("certs"), first);
     }
-    ["new", "old"].iter().for_each(|to| copy_authority(folder.path(), to));
+    ["new", "old"].iter().for_each(|to| copy_authority(directory.path(), to));
     // The key of an earlier release, whose node.pem was deleted for a renewal.
     let key = std::fs::read_to_string(at("old/ca.key")).unwrap();
     std::fs::write(at("old/ca.key"), &key[..key.rfind('-').unwrap() + 2]).unwrap();
-    ["--dir new", "--dir old"].iter().for_each(|flags| certs(folder.path(), flags));
+    ["--dir new", "--dir old"].iter().for_each(|flags| certs(directory.path(), flags));
     assert!(name("new") != first && name("old") == "node.chronik.internal\n");
 }
 
 #[test]
 fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
     let (mut cluster, password) = (Cluster::new(), secret_file());
-    let (folder, admin) = (cluster.folder().to_owned(), [(); 4].map(|()| ports::reserve()));
-    certs(&folder, "--node 1,2,3");
-    copy_authority(&folder, "staging");
-    certs(&folder, "--dir staging");
+    let (directory, admin) = (cluster.directory().to_owned(), [(); 4].map(|()| ports::reserve()));
+    certs(&directory, "--node 1,2,3");
+    copy_authority(&directory, "staging");
+    certs(&directory, "--dir staging");
     let kafka = [cluster.port(1), cluster.port(2), cluster.port(3), reserve_pair()];
     let flags = |node: usize, certificate: &str, profile: &str| {
         format!(
             "--listeners SASL_SSL://127.0.0.1:{} --admin-port {} --super-users User:admin \
              --initial-password-file {} --ssl-keystore-location {at}/certs/server.pem --security-profile {profile} \
              --raft-ssl-keystore-location {at}/{certificate}.pem --raft-ssl-truststore-location {at}/certs/ca.pem",
-            kafka[node - 1], admin[node - 1], password.path().display(), at = folder.display()
+            kafka[node - 1], admin[node - 1], password.path().display(), at = directory.display()
         )
     };
     let of_member = |node, profile| flags(node, &format!("certs/node-{node}"), profile);
@@ -81,7 +81,7 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
         serde_json::from_str::<Value>(&body).unwrap_or_default()["cluster"].clone()
     };
     let switch = |cluster: &mut Cluster, node: usize, profile| {
-        let file = folder.join(format!("{node}.toml"));
+        let file = directory.join(format!("{node}.toml"));
         cluster.node(node).terminate();
         cluster.node(node).set_arguments(&words(&format!(
             "--cluster-config {} {}",
@@ -98,31 +98,31 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
     }
     eventually("it is strict", || profile("GET", "") == "strict");
     // A renewal with the certificate of another cluster, node or authority would cut the node off.
-    std::fs::create_dir(folder.join("namesake")).unwrap();
-    std::fs::copy(folder.join("certs/node.name"), folder.join("namesake/node.name")).unwrap();
-    certs(&folder, "--dir namesake");
-    let own = folder.join("certs/node-2.pem");
+    std::fs::create_dir(directory.join("namesake")).unwrap();
+    std::fs::copy(directory.join("certs/node.name"), directory.join("namesake/node.name")).unwrap();
+    certs(&directory, "--dir namesake");
+    let own = directory.join("certs/node-2.pem");
     let before = std::fs::read(&own).unwrap();
     for (file, said) in [
         ("staging/node.pem", "it lacks the cluster's name"),
         ("certs/node-1.pem", "it is bound to node 1"),
         ("namesake/node.pem", "is from an unknown authority"),
     ] {
-        std::fs::copy(folder.join(file), &own).unwrap();
+        std::fs::copy(directory.join(file), &own).unwrap();
         cluster.node(2).signal(rustix::process::Signal::HUP);
         cluster.node(2).wait_for_line(said);
     }
     // The refused certificate holds back no other file.
-    let trusted = std::fs::read_to_string(folder.join("certs/ca.pem")).unwrap();
-    std::fs::write(folder.join("certs/ca.pem"), trusted + "# changed\n").unwrap();
+    let trusted = std::fs::read_to_string(directory.join("certs/ca.pem")).unwrap();
+    std::fs::write(directory.join("certs/ca.pem"), trusted + "# changed\n").unwrap();
     cluster.node(2).signal(rustix::process::Signal::HUP);
-    cluster.node(2).wait_for_line(&format!("reloaded {}/certs/ca.pem", folder.display()));
+    cluster.node(2).wait_for_line(&format!("reloaded {}/certs/ca.pem", directory.display()));
     std::fs::write(own, before).unwrap();
     let seed = cluster.raft_ports[0];
     let join = |certificate, profile| {
         let own = flags(4, certificate, profile);
         let line = format!("--node-id 4 --shards 1 --join 127.0.0.1:{seed} {own}");
-        Broker::begin_in(&folder, &words(&line))
+        Broker::begin_in(&directory, &words(&line))
     };
     let refusals = [
         ("staging/node", "strict", "not that of a node"),

@@ -16,7 +16,7 @@ fn logs_in(node: &Strict, user: &str, password: &str) -> bool {
 }
 
 fn has_initial_password(node: &Strict, user: &str) -> bool {
-    let file = node.subject.folder.path().join("password");
+    let file = node.subject.directory.path().join("password");
     logs_in(node, user, &std::fs::read_to_string(file).unwrap())
 }
 
@@ -97,7 +97,7 @@ fn a_link_audits_its_copies_and_warns_of_a_later_deny_for_a_group() {
     let properties = format!("bootstrap.servers={}", source.broker.address());
     source.file("main.properties", properties.as_bytes());
     let node =
-        Strict::start_with(&format!("--link-sources-dir {}", source.folder.path().display()));
+        Strict::start_with(&format!("--link-sources-dir {}", source.directory.path().display()));
     let link = |line: &str| {
         let line = format!("link {line} -b 127.0.0.1:{}", node.admin);
         let ended = output(&mut node.subject.command(&words(&line)));
@@ -116,7 +116,7 @@ fn a_link_audits_its_copies_and_warns_of_a_later_deny_for_a_group() {
     assert!(copied.len() == 2 && copied.iter().all(|it| it["details"]["link"] == "main"));
     assert_eq!(count(&node, "link", "CreateTopics"), 1);
     let other = Subject::open(&words(&flags));
-    let file = source.folder.path().join("main.properties");
+    let file = source.directory.path().join("main.properties");
     let (_, said) = other.refused(&["link", "copy-access", file.to_str().unwrap()]);
     assert!(
         said.contains("would deny nothing") && !other.run(&words("acl list")).contains("wages")

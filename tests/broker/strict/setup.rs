@@ -30,9 +30,9 @@ fn begin(home: &Path, node: &str) -> Broker {
 
 #[test]
 fn a_cluster_is_set_up_extended_and_renewed() {
-    let (folder, [one, two, three]) =
+    let (directory, [one, two, three]) =
         (tempfile::tempdir().unwrap(), [(); 3].map(|()| reserve_ports()));
-    let home = folder.path();
+    let home = directory.path();
     let read = |name: &str| std::fs::read_to_string(home.join("prod/nodes").join(name)).unwrap();
     printed(run(home, &format!("setup prod --hosts 127.0.0.1:{one},127.0.0.1:{two}")));
     let mut nodes = Vec::from(["127.0.0.1", "127.0.0.1-2"].map(|node| begin(home, node)));
@@ -72,8 +72,8 @@ fn a_cluster_is_set_up_extended_and_renewed() {
 
 #[test]
 fn a_mistake_changes_no_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let home = folder.path();
+    let directory = tempfile::tempdir().unwrap();
+    let home = directory.path();
     let said =
         printed(run(home, "setup prod --hosts a.example,7@b.example --discovery-srv example"));
     assert!(said.contains("_chronik-raft._tcp.example. 30 IN SRV 0 0 9093 b.example."), "{said}");
@@ -97,43 +97,43 @@ fn a_mistake_changes_no_file() {
 
 #[test]
 fn a_later_node_gets_the_ports_of_the_first() {
-    let folder = tempfile::tempdir().unwrap();
-    printed(run(folder.path(), "setup prod --hosts a:9096,b --raft-port 9093"));
-    let said = run(folder.path(), "setup prod --hosts a,c").stderr;
+    let directory = tempfile::tempdir().unwrap();
+    printed(run(directory.path(), "setup prod --hosts a:9096,b --raft-port 9093"));
+    let said = run(directory.path(), "setup prod --hosts a,c").stderr;
     assert!(String::from_utf8(said).unwrap().contains("b stays node 2"));
-    let checked = printed(run(folder.path(), "config check --config prod/nodes/c/chronik.toml"));
+    let checked = printed(run(directory.path(), "config check --config prod/nodes/c/chronik.toml"));
     assert!(checked.contains("a:9093,b:9093") && checked.contains("SASL_SSL://:9096"), "{checked}");
-    printed(run(folder.path(), "config check --config prod/nodes/b/chronik.toml"));
+    printed(run(directory.path(), "config check --config prod/nodes/b/chronik.toml"));
 }
 
 #[test]
 fn certs_init_does_not_leave_a_host_out() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for hosts in ["node1,*.a.example", "*.a.example"] {
-        printed(run(folder.path(), &format!("certs init --host {hosts}")));
+        printed(run(directory.path(), &format!("certs init --host {hosts}")));
     }
-    let (_, said) = refusal(run(folder.path(), "certs init --host node1,node4"));
+    let (_, said) = refusal(run(directory.path(), "certs init --host node1,node4"));
     assert!(said.contains("not valid for node4"), "{said}");
 }
 
 #[test]
 fn certs_init_replaces_no_file_that_appears_after_its_check() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = folder.path().join("certs/node.pem");
-    printed(run(folder.path(), "certs init"));
+    let directory = tempfile::tempdir().unwrap();
+    let node = directory.path().join("certs/node.pem");
+    printed(run(directory.path(), "certs init"));
     // A dangling link does not exist for the check, but has taken the name.
     std::fs::remove_file(&node).unwrap();
     std::os::unix::fs::symlink("elsewhere", &node).unwrap();
-    refusal(run(folder.path(), "certs init"));
+    refusal(run(directory.path(), "certs init"));
     assert!(node.is_symlink());
 }
 
 #[test]
 fn setup_copies_no_empty_secret_over_a_good_one() {
-    let folder = tempfile::tempdir().unwrap();
-    printed(run(folder.path(), "setup prod --hosts node1,node2,node3"));
-    std::fs::write(folder.path().join("prod/certs/admin-token"), "").unwrap();
-    let (_, said) = refusal(run(folder.path(), "setup prod"));
-    let copy = std::fs::read(folder.path().join("prod/nodes/node1/certs/admin-token")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    printed(run(directory.path(), "setup prod --hosts node1,node2,node3"));
+    std::fs::write(directory.path().join("prod/certs/admin-token"), "").unwrap();
+    let (_, said) = refusal(run(directory.path(), "setup prod"));
+    let copy = std::fs::read(directory.path().join("prod/nodes/node1/certs/admin-token")).unwrap();
     assert!(said.contains("admin-token is empty") && !copy.is_empty(), "{said}");
 }

@@ -42,10 +42,10 @@ fn a_plaintext_listener_shows_the_status_if_its_clients_may_describe_the_cluster
 
 #[test]
 fn a_password_needs_the_certificate_that_the_listeners_require() {
-    let (folder, password) = (tempfile::tempdir().unwrap(), secret_file());
-    certs(folder.path(), "--client alice");
-    let (at, [kafka, admin]) = (folder.path().join("certs"), [(); 2].map(|()| ports::reserve()));
-    let file = folder.path().join("chronik.toml");
+    let (directory, password) = (tempfile::tempdir().unwrap(), secret_file());
+    certs(directory.path(), "--client alice");
+    let (at, [kafka, admin]) = (directory.path().join("certs"), [(); 2].map(|()| ports::reserve()));
+    let file = directory.path().join("chronik.toml");
     std::fs::write(&file, "listener.name.sasl_ssl.ssl_client_auth = \"required\"").unwrap();
     let flags = format!(
         "--config {} --listeners SASL_SSL://127.0.0.1:{kafka} --admin-port {admin} --super-users User:admin \

@@ -22,7 +22,7 @@ const WRITE_MAX_BYTES: u32 = 1 << 20;
 
 /// A device with a mounted file system. Dropping it removes both.
 pub struct Device {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     state: Arc<Mutex<State>>,
     server: Option<JoinHandle<()>>,
     loop_device: Option<String>,
@@ -31,8 +31,8 @@ pub struct Device {
 impl Device {
     /// Creates a device of this size and mounts a new file system of this kind (`ext4` or `xfs`).
     pub fn new(parent: &Path, kind: &str, bytes: usize) -> Device {
-        let folder = tempfile::Builder::new().prefix("device-").tempdir_in(parent).unwrap();
-        let (image, disk) = (folder.path().join("image"), folder.path().join("disk"));
+        let directory = tempfile::Builder::new().prefix("device-").tempdir_in(parent).unwrap();
+        let (image, disk) = (directory.path().join("image"), directory.path().join("disk"));
         File::create(&image).unwrap();
         fs::create_dir(&disk).unwrap();
         let fuse = File::options().read(true).write(true).open("/dev/fuse").unwrap();
@@ -43,7 +43,7 @@ impl Device {
         let state = Arc::new(Mutex::new(State::new(fuse.try_clone().unwrap(), bytes)));
         let served = state.clone();
         let server = Some(thread::spawn(move || serve(fuse, &served)));
-        let mut device = Device { folder, state, server, loop_device: None };
+        let mut device = Device { directory, state, server, loop_device: None };
         done(Command::new(format!("mkfs.{kind}")).arg("-q").arg(&image));
         device.mount();
         device
@@ -51,7 +51,7 @@ impl Device {
 
     /// Where the file system is mounted.
     pub fn disk(&self) -> PathBuf {
-        self.folder.path().join("disk")
+        self.directory.path().join("disk")
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -59,7 +59,7 @@ impl Device {
     }
 
     fn mount(&mut self) {
-        let image = self.folder.path().join("image");
+        let image = self.directory.path().join("image");
         let mut attach = Command::new("losetup");
         attach.args(["--direct-io=on", "--find", "--show"]).arg(image);
         let attached = attach.output().unwrap();
@@ -124,7 +124,7 @@ impl Drop for Device {
         self.let_go();
         self.unmount();
         // The kernel detaches the loop device only when nobody uses it any more.
-        unmount(&self.folder.path().join("image"));
+        unmount(&self.directory.path().join("image"));
         self.server.take().map(JoinHandle::join);
     }
 }

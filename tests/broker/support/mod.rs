@@ -1,4 +1,4 @@
-//! The real binary under test: started on a port of its own with a data folder of its own, watched,
+//! The real binary under test: started on a port of its own with a data directory of its own, watched,
 //! killed, restarted, and always cleaned up.
 //!
 //! Everything is bounded in time. A test that fails prints the broker's log.
@@ -103,12 +103,12 @@ pub fn running(program: &Path) -> Host {
     })
 }
 
-/// A running broker. Dropping it kills the process and removes the folder.
+/// A running broker. Dropping it kills the process and removes the directory.
 pub struct Broker {
     child: Child,
     /// Gets the port once this process is ready.
     heard: Receiver<u16>,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     host: Host,
     arguments: Vec<String>,
     port: u16,
@@ -116,7 +116,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Starts a broker in a new folder, with a small log so that tests are quick.
+    /// Starts a broker in a new directory, with a small log so that tests are quick.
     pub fn start() -> Broker {
         Broker::start_with(&[])
     }
@@ -127,7 +127,7 @@ impl Broker {
     }
 
     /// As [`Broker::start_with`], with a command that `host` has changed. If that names a
-    /// configuration file in `CHRONIK_CONFIG`, no flag names the data folder.
+    /// configuration file in `CHRONIK_CONFIG`, no flag names the data directory.
     pub fn start_on(
         host: impl Fn(&mut Command) + Send + Sync + 'static,
         arguments: &[&str],
@@ -137,7 +137,7 @@ impl Broker {
         broker
     }
 
-    /// As [`Broker::start_with`], with its folder in this one.
+    /// As [`Broker::start_with`], with its directory in this one.
     pub fn start_in(parent: &Path, arguments: &[&str]) -> Broker {
         let mut broker = Broker::begin_in(parent, arguments);
         broker.wait_until_ready();
@@ -151,17 +151,18 @@ impl Broker {
     }
 
     pub fn begin(host: Host, parent: &Path, arguments: &[&str]) -> Broker {
-        let folder = tempfile::Builder::new().prefix("chronik-test-").tempdir_in(parent).unwrap();
-        Broker::begin_at(host, folder, arguments)
+        let directory =
+            tempfile::Builder::new().prefix("chronik-test-").tempdir_in(parent).unwrap();
+        Broker::begin_at(host, directory, arguments)
     }
 
-    /// As [`Broker::begin`], with the data folder `data` in this folder.
-    pub fn begin_at(host: Host, folder: tempfile::TempDir, arguments: &[&str]) -> Broker {
+    /// As [`Broker::begin`], with the data directory `data` in this directory.
+    pub fn begin_at(host: Host, directory: tempfile::TempDir, arguments: &[&str]) -> Broker {
         let arguments: Vec<_> = arguments.iter().map(|argument| argument.to_string()).collect();
         let lines = Arc::new(Mutex::new(Vec::new()));
         let port = ports::reserve();
-        let (child, heard) = spawn(&host, folder.path(), port, &arguments, &lines);
-        Broker { child, heard, folder, host, arguments, port, lines }
+        let (child, heard) = spawn(&host, directory.path(), port, &arguments, &lines);
+        Broker { child, heard, directory, host, arguments, port, lines }
     }
 
     /// Waits until the process that was begun serves clients.
@@ -186,7 +187,7 @@ impl Broker {
     }
 
     pub fn data_dir(&self) -> PathBuf {
-        data_dir(self.folder.path())
+        data_dir(self.directory.path())
     }
 
     pub fn process(&self) -> u32 {
@@ -229,7 +230,7 @@ impl Broker {
             .unwrap_or_else(|| panic!("still there after {PATIENCE:?}:\n{}", self.log()))
     }
 
-    /// Starts the process again after it ended: the same folder, port and flags.
+    /// Starts the process again after it ended: the same directory, port and flags.
     pub fn restart(&mut self) {
         let port = self.port;
         self.begin_again();
@@ -240,16 +241,16 @@ impl Broker {
     /// As [`Broker::restart`], without waiting until it is ready.
     pub fn begin_again(&mut self) {
         assert!(self.child.try_wait().unwrap().is_some(), "restart of a broker that runs");
-        let (folder, port) = (self.folder.path(), self.port);
-        (self.child, self.heard) = spawn(&self.host, folder, port, &self.arguments, &self.lines);
+        let (directory, port) = (self.directory.path(), self.port);
+        (self.child, self.heard) = spawn(&self.host, directory, port, &self.arguments, &self.lines);
     }
 
     /// SIGKILL and a new start, without waiting for the end of the old process in between. Returns
     /// when the new one is ready.
     pub fn kill_and_restart_at_once(&mut self) {
         self.signal(Signal::KILL);
-        let (folder, port) = (self.folder.path(), self.port);
-        let (child, heard) = spawn(&self.host, folder, port, &self.arguments, &self.lines);
+        let (directory, port) = (self.directory.path(), self.port);
+        let (child, heard) = spawn(&self.host, directory, port, &self.arguments, &self.lines);
         let mut killed = std::mem::replace(&mut self.child, child);
         self.heard = heard;
         self.wait_until_ready();
@@ -307,14 +308,14 @@ impl Drop for Broker {
     }
 }
 
-fn data_dir(folder: &Path) -> PathBuf {
-    folder.join("data")
+fn data_dir(directory: &Path) -> PathBuf {
+    directory.join("data")
 }
 
 /// The process, and where its port will be heard once it is ready.
 fn spawn(
     host: &Host,
-    folder: &Path,
+    directory: &Path,
     port: u16,
     arguments: &[String],
     lines: &Arc<Mutex<Vec<String>>>,
@@ -323,9 +324,9 @@ fn spawn(
     host(command.arg("standalone"));
     // A host that removes `standalone` wants exactly the arguments that the test gives.
     if command.get_args().len() == 0 {
-        command.current_dir(folder);
+        command.current_dir(directory);
     } else {
-        add_defaults(&mut command, folder, port, arguments);
+        add_defaults(&mut command, directory, port, arguments);
     }
     command.args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
@@ -340,10 +341,10 @@ fn spawn(
     (child, heard)
 }
 
-/// Adds the data folder, the port and a small log, unless the test has chosen them.
-fn add_defaults(command: &mut Command, folder: &Path, port: u16, arguments: &[String]) {
+/// Adds the data directory, the port and a small log, unless the test has chosen them.
+fn add_defaults(command: &mut Command, directory: &Path, port: u16, arguments: &[String]) {
     if !command.get_envs().any(|(name, value)| name == "CHRONIK_CONFIG" && value.is_some()) {
-        command.arg("--data-dir").arg(data_dir(folder));
+        command.arg("--data-dir").arg(data_dir(directory));
     }
     let set = |flag: &str| arguments.iter().any(|argument| argument.starts_with(flag));
     let port = port.to_string();

@@ -141,10 +141,10 @@ fn a_node_takes_over_the_metadata_that_it_has_missed() {
     });
 }
 
-/// Which generation of its replica's folder a file is in.
+/// Which generation of its replica's directory a file is in.
 fn generation(path: &Path) -> Option<u32> {
-    let folder = path.parent()?.file_name()?.to_str()?;
-    folder.split_once('-')?.1.parse().ok()
+    let directory = path.parent()?.file_name()?.to_str()?;
+    directory.split_once('-')?.1.parse().ok()
 }
 
 /// All that a replica lacks was deleted meanwhile, and so was a part of what the others have. When it

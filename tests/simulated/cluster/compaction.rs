@@ -124,8 +124,8 @@ impl Table {
     /// Whether a node has files of a replica that began with a snapshot.
     fn has_copy(&self, node: usize) -> bool {
         self.cluster.disk(node).files().iter().any(|path| {
-            let folder = path.parent().unwrap().to_string_lossy();
-            folder.contains("/topics/") && !folder.ends_with("-0")
+            let directory = path.parent().unwrap().to_string_lossy();
+            directory.contains("/topics/") && !directory.ends_with("-0")
         })
     }
 }

@@ -27,8 +27,8 @@ async fn count(shard: &Shard) -> usize {
     let options = options(1, 3).wal_options(SHARDS, Flush::Fdatasync);
     let mut replicas = 0;
     for id in (0..SHARDS).map(ShardId) {
-        let folder = layout.wal_dir(&data, id).await.expect("the folder of a log");
-        let opened = Wal::open(shard, folder, options, layout.identity(id)).await;
+        let directory = layout.wal_dir(&data, id).await.expect("the folder of a log");
+        let opened = Wal::open(shard, directory, options, layout.identity(id)).await;
         let (_, recovered) = opened.expect("the log");
         replicas += recovered.replicas.keys().filter(|owner| owner.group != GroupId(0)).count();
     }

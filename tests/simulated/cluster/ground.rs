@@ -264,7 +264,7 @@ impl Cluster {
         }
     }
 
-    /// Kills a broker and takes its data folders away; it does not run afterwards. Gives the first disk.
+    /// Kills a broker and takes its data directories away; it does not run afterwards. Gives the first disk.
     pub fn wipe(&self, node: usize) -> DiskImage {
         self.crash(node, CrashKind::Kill);
         let lost = self.disk(node).after(CrashKind::Kill, 0);

@@ -119,7 +119,7 @@ fn a_join_survives_every_crash() {
     });
 }
 
-/// A node without its data folder is another node: it has lost votes and records. Unless nodes are replaced, it is refused, whether the
+/// A node without its data directory is another node: it has lost votes and records. Unless nodes are replaced, it is refused, whether the
 /// old one was a founder or came late, and the cluster goes on; the old one is welcome.
 #[test]
 fn a_node_that_has_lost_its_disk_is_refused() {
@@ -151,7 +151,7 @@ fn a_node_that_has_lost_its_disk_is_refused() {
     });
 }
 
-/// A machine is set back to a snapshot, or a data folder comes from a backup: the node has forgotten what it has
+/// A machine is set back to a snapshot, or a data directory comes from a backup: the node has forgotten what it has
 /// acknowledged. It says so and takes no part in anything, now and after its next start.
 #[test]
 fn a_node_that_was_set_back_is_refused() {
@@ -238,7 +238,7 @@ fn a_node_that_is_removed_can_be_replaced() {
     });
 }
 
-/// Node 3 is started as node 2 at first, which is there already. When that is corrected, the same data folder
+/// Node 3 is started as node 2 at first, which is there already. When that is corrected, the same data directory
 /// serves, and node 2 has noticed nothing.
 #[test]
 fn a_wrong_node_id_is_refused_and_can_be_corrected() {

@@ -112,11 +112,11 @@ pub enum Damage {
     /// What stood there half a run before.
     Older,
     Remove,
-    /// It, and all files of its folder whose names come after it.
+    /// It, and all files of its directory whose names come after it.
     RemoveFrom,
-    /// It, and its whole folder.
-    RemoveFolder,
-    /// It and its siblings in the folder, all but their headers turned to zeros.
+    /// It, and its whole directory.
+    RemoveDirectory,
+    /// It and its siblings in the directory, all but their headers turned to zeros.
     Empty,
 }
 
@@ -146,7 +146,7 @@ impl Damage {
             Damage::Older => 6,
             Damage::Remove => 7,
             Damage::RemoveFrom => 8,
-            Damage::RemoveFolder => 9,
+            Damage::RemoveDirectory => 9,
             Damage::Empty => 10,
         }
     }
@@ -324,7 +324,7 @@ impl Ground {
         }
         if Kind::of(path) == Some(Kind::Log) {
             // Nothing that is left of the log tells of what stood there.
-            damages.extend([Damage::RemoveFrom, Damage::RemoveFolder, Damage::Empty]);
+            damages.extend([Damage::RemoveFrom, Damage::RemoveDirectory, Damage::Empty]);
             let places = (4096..length).step_by(5 * 4096);
             let written = places.filter(|at| bytes[*at as usize] != 0);
             let written = written.map(|position| Damage::ZeroFrom { position });
@@ -386,10 +386,10 @@ impl Ground {
         twins
     }
 
-    /// The files of the folder that this one is in.
+    /// The files of the directory that this one is in.
     fn beside(&self, path: &str) -> impl Iterator<Item = &String> + use<'_> {
-        let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder).to_owned();
-        let of = move |path: &&String| path.rsplit_once('/').is_some_and(|(of, _)| of == folder);
+        let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory).to_owned();
+        let of = move |path: &&String| path.rsplit_once('/').is_some_and(|(of, _)| of == directory);
         self.files.keys().filter(of)
     }
 
@@ -421,7 +421,7 @@ impl Ground {
                 let later = |other: &&String| other.as_str() >= path && Kind::of(other) == kind;
                 self.beside(path).filter(later).all(|path| disk.remove_file(path))
             }
-            Damage::RemoveFolder => self.beside(path).all(|path| disk.remove_file(path)),
+            Damage::RemoveDirectory => self.beside(path).all(|path| disk.remove_file(path)),
             Damage::Empty => {
                 let mut logs = self.beside(path).filter(|other| Kind::of(other) == Kind::of(path));
                 logs.all(|path| disk.overwrite(path, 4096, &vec![0; self.files[path].len() - 4096]))

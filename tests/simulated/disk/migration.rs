@@ -1,7 +1,7 @@
-//! The migration of a folder of release 444127c, with a crash, an error or a full disk at every step.
+//! The migration of a directory of release 444127c, with a crash, an error or a full disk at every step.
 //!
 //! Until the layout has switched, every file of the old release must be as it was, so that one opens the
-//! folder. And today's code must always open it, with every batch that the old release has served.
+//! directory. And today's code must always open it, with every batch that the old release has served.
 //! `CHRONIK_POINTS` is how many of the steps are tried (40 in the long variant).
 
 use std::cell::RefCell;
@@ -25,7 +25,7 @@ const LIMIT: std::time::Duration = std::time::Duration::from_secs(600);
 const LAYOUT: &str = "/data/layout";
 const EIO: i32 = 5;
 
-struct OldFolder {
+struct OldDirectory {
     files: BTreeMap<PathBuf, Vec<u8>>,
     image: DiskImage,
     /// Topic, partition, base offset and checksum of each batch.
@@ -39,30 +39,30 @@ struct Run {
     outcome: Rc<RefCell<Option<Result<usize, bootstrap::StartError>>>>,
 }
 
-impl OldFolder {
-    fn load(name: &str) -> OldFolder {
+impl OldDirectory {
+    fn load(name: &str) -> OldDirectory {
         let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("../releases/444127c");
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut tar = Command::new("tar");
         tar.arg("--no-same-owner").arg("-xzf").arg(release.join(format!("{name}.tar.gz")));
-        assert!(tar.arg("-C").arg(folder.path()).status().unwrap().success());
-        let (mut files, mut folders, mut todo) =
-            (BTreeMap::new(), Vec::new(), vec![folder.path().join("data")]);
+        assert!(tar.arg("-C").arg(directory.path()).status().unwrap().success());
+        let (mut files, mut directories, mut todo) =
+            (BTreeMap::new(), Vec::new(), vec![directory.path().join("data")]);
         while let Some(path) = todo.pop() {
-            let inside = Path::new("/").join(path.strip_prefix(folder.path()).unwrap());
+            let inside = Path::new("/").join(path.strip_prefix(directory.path()).unwrap());
             if path.is_dir() {
                 todo.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-                folders.push(inside);
+                directories.push(inside);
             } else {
                 files.insert(inside, std::fs::read(path).unwrap());
             }
         }
         let world = World::new(0, WorldOptions::default());
         let node = world.add_node("old", 1, move |shard: Shard| {
-            let folders = folders.clone();
+            let directories = directories.clone();
             async move {
-                for folder in folders {
-                    shard.create_dir(folder).await.unwrap();
+                for directory in directories {
+                    shard.create_dir(directory).await.unwrap();
                 }
             }
         });
@@ -83,7 +83,7 @@ impl OldFolder {
         };
         let batches: Vec<_> = served.lines().filter_map(batch).collect();
         assert!(batches.len() > 300);
-        OldFolder {
+        OldDirectory {
             files,
             image: world.disk(node).after(CrashKind::PowerCut, 0),
             batches: batches.into(),
@@ -115,7 +115,7 @@ impl OldFolder {
         Run { world, node, outcome }
     }
 
-    /// Whether the old release would open the folder. If so, it finds all of its files unchanged.
+    /// Whether the old release would open the directory. If so, it finds all of its files unchanged.
     fn is_still_old(&self, run: &Run) -> bool {
         let is_same = |path: &Path| {
             run.world.disk(run.node).read_file(path).as_ref() == Some(&self.files[path])
@@ -215,8 +215,8 @@ async fn lacking(shard: &Shard, port: u16, batches: &[(String, i32, i64, u32)]) 
 
 /// A third of the next starts lose their power too, and another third have another number of shards.
 #[test]
-fn a_crash_at_any_step_leaves_a_folder_that_one_release_opens_whole() {
-    let old = OldFolder::load("node-killed");
+fn a_crash_at_any_step_leaves_a_directory_that_one_release_opens_whole() {
+    let old = OldDirectory::load("node-killed");
     let (first, mut switched) = (old.run(&old.image, 1, 2), Vec::new());
     for (number, step) in (0..).zip(old.steps()) {
         first.reach(step);
@@ -236,7 +236,7 @@ fn a_crash_at_any_step_leaves_a_folder_that_one_release_opens_whole() {
 #[test]
 #[ignore = "long: tests/simulate.sh --long runs it"]
 fn an_error_of_the_disk_at_any_step_loses_nothing() {
-    let old = OldFolder::load("node-stopped");
+    let old = OldDirectory::load("node-stopped");
     let mut failed = 0;
     for (number, step) in old.steps().into_iter().enumerate().step_by(3) {
         let run = old.run(&old.image, 1, 2);
@@ -259,8 +259,8 @@ fn an_error_of_the_disk_at_any_step_loses_nothing() {
 
 #[test]
 #[ignore = "long: tests/simulate.sh --long runs it"]
-fn a_full_disk_leaves_the_folder_to_the_old_release_and_little_space_is_enough() {
-    let old = OldFolder::load("node-killed");
+fn a_full_disk_leaves_the_directory_to_the_old_release_and_little_space_is_enough() {
+    let old = OldDirectory::load("node-killed");
     let mut is_migrated = Vec::new();
     for free_kib in [0, 4, 16, 40, 100, 2_000, 5_000, 9_000, 13_000, 17_000] {
         let run = old.run(&old.image, free_kib, 2);
@@ -286,8 +286,8 @@ fn a_full_disk_leaves_the_folder_to_the_old_release_and_little_space_is_enough()
 }
 
 #[test]
-fn a_damaged_or_mixed_folder_is_refused_and_stays_as_it_is() {
-    let old = OldFolder::load("node-stopped");
+fn a_damaged_or_mixed_directory_is_refused_and_stays_as_it_is() {
+    let old = OldDirectory::load("node-stopped");
     let of_log = |path: &&PathBuf| {
         path.starts_with("/data/wal/1/1") && path.extension().is_some_and(|it| it == "wal")
     };
@@ -308,7 +308,7 @@ fn a_damaged_or_mixed_folder_is_refused_and_stays_as_it_is() {
         assert!(said.contains("is damaged") && said.contains("backup"), "{said}");
         assert!(disk.flip_bits(path, position, 1) && old.is_still_old(&run));
     }
-    // Somebody has put the old logs back beside the folders of the new release.
+    // Somebody has put the old logs back beside the directories of the new release.
     let run = old.run(&old.image, 1, 2);
     assert!(run.world.run_until(
         |world| world.disk(run.node).read_file("/data/wal/2/0/reached").is_some(),
@@ -329,7 +329,7 @@ fn a_damaged_or_mixed_folder_is_refused_and_stays_as_it_is() {
 /// As a copy has it that was made file by file during a migration.
 #[test]
 fn segments_that_have_one_name_only_are_never_removed() {
-    let old = OldFolder::load("node-stopped");
+    let old = OldDirectory::load("node-stopped");
     let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
     for (moment, is_switched) in [("/data/wal/2/0/reached", false), ("/data/wal/2/layout", true)] {
         let run = old.run(&old.image, 1, 2);

@@ -1,5 +1,5 @@
 //! A partition that cannot be opened stays as it is, whatever is done to its topic: nothing of it is
-//! created anew, cut or removed, in its folder or in the log. Only the deletion of its topic ends it.
+//! created anew, cut or removed, in its directory or in the log. Only the deletion of its topic ends it.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -80,7 +80,7 @@ impl Ground {
         self.world.restart(self.node);
     }
 
-    /// The folders' files of one topic, told by what its records say.
+    /// The directories' files of one topic, told by what its records say.
     pub fn segment(&self, number: usize) -> Option<String> {
         let disk = self.world.disk(self.node);
         let first = format!("0 {number} ");

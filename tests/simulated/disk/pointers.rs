@@ -21,8 +21,8 @@ pub fn live(files: &BTreeMap<String, Vec<u8>>) -> Vec<Live> {
     let mut logs: BTreeMap<&str, Vec<Log<'_>>> = BTreeMap::new();
     for (path, bytes) in files.iter().filter(|(path, _)| path.ends_with(".wal")) {
         let header = FileHeader::decode(bytes).expect("the run leaves whole files");
-        let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-        logs.entry(folder).or_default().push(Log { path, header, bytes });
+        let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
+        logs.entry(directory).or_default().push(Log { path, header, bytes });
     }
     logs.into_values().flat_map(live_in).collect()
 }

@@ -79,7 +79,7 @@ fn corrupt(frame: u64, file: u64, block: u64) -> Damage {
 }
 
 #[test]
-fn an_empty_folder_and_an_empty_file_hold_nothing() {
+fn an_empty_directory_and_an_empty_file_hold_nothing() {
     let (numbers, verdict) = Disk::new().scan();
     assert_eq!((numbers.len(), verdict.last), (0, FrameNumber(0)));
     let (numbers, verdict) = Disk::new().file(1, Some(0)).scan();

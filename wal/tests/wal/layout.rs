@@ -200,7 +200,7 @@ fn a_change_of_shards_survives_crashes() {
 }
 
 #[test]
-fn a_folder_that_a_killed_process_made_is_there_after_a_power_cut() {
+fn a_directory_that_a_killed_process_made_is_there_after_a_power_cut() {
     for operation in 1..24 {
         let written = Rc::new(Cell::new(false));
         let told = Rc::clone(&written);
@@ -241,22 +241,22 @@ fn an_old_layout_is_refused_and_nothing_is_removed() {
         data.replace("layout", &old).await.unwrap();
         let refused = Layout::open(&shard, &(&data).into(), 2).await.unwrap_err();
         assert!(matches!(refused, LayoutError::Old { named: 1, found: 2 }), "{refused}");
-        // Without the copy, as in a folder from before there were any.
-        let folder = data.open_subdir("wal").await.unwrap().open_subdir("2").await.unwrap();
-        let copy = folder.read("layout").await.unwrap();
+        // Without the copy, as in a directory from before there were any.
+        let directory = data.open_subdir("wal").await.unwrap().open_subdir("2").await.unwrap();
+        let copy = directory.read("layout").await.unwrap();
         assert_eq!(copy, current);
-        folder.unlink("layout").await.unwrap();
+        directory.unlink("layout").await.unwrap();
         let refused = Layout::open(&shard, &(&data).into(), 2).await.unwrap_err();
         assert!(matches!(refused, LayoutError::Absent { named: 1, found: 2 }), "{refused}");
         // Also beside what is left of the generation that it names.
-        folder.replace("layout", &copy).await.unwrap();
+        directory.replace("layout", &copy).await.unwrap();
         first.wal_dir(&data, ShardId(0)).await.unwrap();
         let refused = Layout::open(&shard, &(&data).into(), 2).await.unwrap_err();
         assert!(matches!(refused, LayoutError::Old { .. }), "{refused}");
         data.replace("layout", &copy).await.unwrap();
         assert_eq!(Layout::open(&shard, &(&data).into(), 2).await.unwrap(), second);
         assert!(second.require_logs(&(&data).into()).await.is_ok());
-        folder.remove_subdir_all("1").await.unwrap();
+        directory.remove_subdir_all("1").await.unwrap();
         let refused = second.require_logs(&(&data).into()).await.unwrap_err();
         assert!(matches!(refused, LayoutError::LogMissing { shard: 1, .. }), "{refused}");
     });

@@ -42,8 +42,8 @@ async fn entry(shard: &Shard, wal: &Wal, index: u64, body: &[u8]) {
 
 #[test]
 fn the_log_works_on_a_real_disk() {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-    let path = folder.path().to_owned();
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let path = directory.path().to_owned();
     rt::uring::run_one(move |shard| async move {
         let data = shard.create_dir(&path).await.expect("a folder");
         let found = probe(&shard, &data).await.expect("the probe runs");

@@ -55,7 +55,7 @@ impl Files {
     pub(crate) fn report(
         self,
         matches: &ArgMatches,
-        folder: &Path,
+        directory: &Path,
         done: Result<String, Box<dyn Error>>,
     ) -> Result<(), Failure> {
         if !self.0.is_empty() {
@@ -63,8 +63,9 @@ impl Files {
             let text = String::from_iter(self.0.iter().map(File::text));
             Format::of(matches).show(&(text + done.as_deref().unwrap_or_default()), &json);
         }
-        done.map(drop)
-            .map_err(|error| Failure::new(Exit::Failed, format!("{}: {error}", folder.display())))
+        done.map(drop).map_err(|error| {
+            Failure::new(Exit::Failed, format!("{}: {error}", directory.display()))
+        })
     }
 }
 

@@ -26,12 +26,12 @@ pub(crate) struct Issuer {
 impl Issuer {
     /// Creates the missing files of the authority. `days` is the validity period of new certificates.
     pub(crate) fn open(
-        folder: &Path,
+        directory: &Path,
         days: u32,
         files: &mut Files,
     ) -> Result<Issuer, Box<dyn Error>> {
-        std::fs::create_dir_all(folder)?;
-        let [key, certificate] = ["ca.key", "ca.pem"].map(|name| folder.join(name));
+        std::fs::create_dir_all(directory)?;
+        let [key, certificate] = ["ca.key", "ca.pem"].map(|name| directory.join(name));
         let authority = match key.exists() {
             true => Authority::of_key(&input::text::read(&key)?, since_1970())?,
             false if certificate.exists() => {
@@ -39,7 +39,7 @@ impl Issuer {
             }
             false => Authority::generate(since_1970())?,
         };
-        let cluster_names = cluster_names(folder)?;
+        let cluster_names = cluster_names(directory)?;
         files.create(
             &key,
             PRIVATE,
@@ -54,7 +54,7 @@ impl Issuer {
         )?;
         let names = cluster_names.join("\n") + "\n";
         files.create(
-            &folder.join(NAME_FILE),
+            &directory.join(NAME_FILE),
             PUBLIC,
             &names,
             "the name of this cluster in its node certificates",
@@ -80,8 +80,9 @@ impl Issuer {
 }
 
 /// A renewed certificate must have the name that the running nodes expect. Only a new cluster gets a new one.
-fn cluster_names(folder: &Path) -> Result<Vec<String>, Box<dyn Error>> {
-    let [file, certificate, key] = [NAME_FILE, "node.pem", "ca.key"].map(|name| folder.join(name));
+fn cluster_names(directory: &Path) -> Result<Vec<String>, Box<dyn Error>> {
+    let [file, certificate, key] =
+        [NAME_FILE, "node.pem", "ca.key"].map(|name| directory.join(name));
     if file.exists() {
         let names = Vec::from_iter(
             input::text::read(&file)?.split_whitespace().map(str::to_ascii_lowercase),

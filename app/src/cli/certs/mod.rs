@@ -14,8 +14,8 @@ use security::tls::{Keystore, Role};
 use self::files::{Files, PRIVATE};
 use self::issuer::Issuer;
 use super::output::format_flag;
+use crate::directory::host_name;
 use crate::failure::Failure;
-use crate::folder::host_name;
 use crate::input::{self, amounts};
 
 const DAY_MS: i64 = 24 * 60 * amounts::MINUTE_MS;
@@ -79,13 +79,13 @@ fn days(text: &str) -> Result<u32, Box<dyn Error + Send + Sync>> {
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let matches = matches.subcommand_matches("init").expect("the only subcommand");
-    let folder = matches.get_one::<PathBuf>("dir").expect("it has a default");
+    let directory = matches.get_one::<PathBuf>("dir").expect("it has a default");
     let mut files = Files::default();
-    let done = init(folder, matches, &mut files);
-    files.report(matches, folder, done.map(|()| String::new()))
+    let done = init(directory, matches, &mut files);
+    files.report(matches, directory, done.map(|()| String::new()))
 }
 
-fn init(folder: &Path, matches: &ArgMatches, files: &mut Files) -> Result<(), Box<dyn Error>> {
+fn init(directory: &Path, matches: &ArgMatches, files: &mut Files) -> Result<(), Box<dyn Error>> {
     let list = |name| {
         let names = matches.get_many::<String>(name).into_iter().flatten();
         names.map(|name| name.trim()).filter(|name| !name.is_empty())
@@ -93,9 +93,9 @@ fn init(folder: &Path, matches: &ArgMatches, files: &mut Files) -> Result<(), Bo
     let days = *matches.get_one::<u32>("days").expect("it has a default");
     let mut hosts = vec![host_name(), "localhost".into(), "127.0.0.1".into(), "::1".into()];
     hosts.extend(list("host").map(str::to_owned));
-    let issuer = Issuer::open(folder, days, files)?;
+    let issuer = Issuer::open(directory, days, files)?;
     let mut write = |name: &str, pem: String, purpose: &str| {
-        files.create(&folder.join(name), PRIVATE, &pem, purpose)
+        files.create(&directory.join(name), PRIVATE, &pem, purpose)
     };
     write("server.pem", issuer.issue(Role::Server(&hosts))?, "for ssl_keystore_location")?;
     write("node.pem", issuer.issue_for_node(None, &[])?, "for raft.ssl_keystore_location")?;
@@ -107,7 +107,7 @@ fn init(folder: &Path, matches: &ArgMatches, files: &mut Files) -> Result<(), Bo
         let purpose = format!("the keystore of User:CN={name}");
         write(&format!("client-{name}.pem"), issuer.issue(Role::Client(name))?, &purpose)?;
     }
-    check_hosts(&folder.join("server.pem"), list("host"))
+    check_hosts(&directory.join("server.pem"), list("host"))
 }
 
 /// A keystore that was kept may lack a host.

@@ -1,4 +1,4 @@
-//! Saved connections, in the user's folder of configuration.
+//! Saved connections, in the user's directory of configuration.
 //!
 //! Each profile is one file, and the file `current` names the one in use. A file is replaced in one step, so two
 //! commands at once lose nothing. A profile names the files with secrets, and holds none itself.
@@ -25,7 +25,7 @@ pub(crate) struct Profile {
     pub admin_token_file: Option<PathBuf>,
 }
 
-/// The folder with the profiles. It need not exist.
+/// The directory with the profiles. It need not exist.
 pub(crate) struct Profiles(PathBuf);
 
 impl Profiles {

@@ -91,11 +91,11 @@ pub(crate) fn choose(program: &Command, matches: &ArgMatches) -> Result<(), Fail
         None if named.is_none() => usual_profile()?,
         None => None,
     };
-    let Profile { bootstrap_servers, command_config, folder, admin_token_file } =
+    let Profile { bootstrap_servers, command_config, folder: directory, admin_token_file } =
         profile.unwrap_or_default();
     let of_profile = command_config.filter(|_| file.is_none());
     let in_profile = of_profile
-        .map_or(Ok(Ok(None)), |it| credentials::load(&it, &folder.unwrap_or_default()))?;
+        .map_or(Ok(Ok(None)), |it| credentials::load(&it, &directory.unwrap_or_default()))?;
     let passed_profile =
         word::variable(PROFILE_VARIABLE).filter(|_| named.is_some() && reads_variables);
     let brokers = named.or(bootstrap_servers).map_or(in_profile, |it| Ok(Some(it)))?;

@@ -1,6 +1,6 @@
 //! What the doctor says of partitions: those that are offline or damaged, by name.
 //!
-//! A running broker is asked for its health over HTTP, as it holds the data folder. Of a stopped one
+//! A running broker is asked for its health over HTTP, as it holds the data directory. Of a stopped one
 //! everything is opened as a start would, which changes nothing. Damage in closed segments is found when
 //! somebody reads them, or by `repair`.
 
@@ -11,16 +11,16 @@ use bootstrap::Identity;
 use rt::Shard;
 use shards::metadata::NodeId;
 use shards::repair::{OfflinePartition, RepairError, Site};
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::layout::LayoutError;
 
 use super::check::{Check, Verdict};
 use super::ready;
 use crate::cli::client::connect::on_shard;
 use crate::cli::inspect::NODE_FILE;
-use crate::cli::{old_folder, progress};
+use crate::cli::{old_directory, progress};
 use crate::config::Config;
-use crate::folder::DataFolder;
+use crate::directory::DataDirectory;
 
 const WHAT: &str = "partitions";
 const REPAIR: &str =
@@ -29,22 +29,22 @@ const REPAIR: &str =
 /// So many are named.
 const SHOWN_MAX: usize = 5;
 
-/// Checks an existing folder.
-pub(crate) fn partitions(config: &Config, folder: &Path) -> Check {
-    if !folder.join(NODE_FILE).exists() {
+/// Checks an existing directory.
+pub(crate) fn partitions(config: &Config, directory: &Path) -> Check {
+    if !directory.join(NODE_FILE).exists() {
         return Check::ok(WHAT, "none yet");
     }
     progress::waiting("checking the partitions");
     let more = config.broker.more_data_dirs.clone();
-    let claim = match DataFolder::claim_all(folder, &more) {
+    let claim = match DataDirectory::claim_all(directory, &more) {
         Ok(claim) => claim,
         Err(in_use) => return ask_broker(config, &in_use.message),
     };
-    let path = folder.to_owned();
+    let path = directory.to_owned();
     let checked = on_shard(move |shard| async move {
         match shard.open_dir(&path).await {
-            Ok(data) if old_folder::is_old(&data).await => {
-                Ok(Check::ok(WHAT, format!("{}; the next start migrates it", old_folder::FOUND)))
+            Ok(data) if old_directory::is_old(&data).await => {
+                Ok(Check::ok(WHAT, format!("{}; the next start migrates it", old_directory::FOUND)))
             }
             _ => Ok(stopped(open_all(&shard, &path, &more).await)),
         }
@@ -67,7 +67,7 @@ fn stopped(opened: Result<Option<Opened>, RepairError>) -> Check {
         Err(error @ RepairError::Metadata(_)) => {
             Check::bad(WHAT, Verdict::Fail, error.to_string(), crate::cli::repair::WITHOUT_METADATA)
         }
-        Err(RepairError::Layout(LayoutError::Folder(error))) => Check::bad(
+        Err(RepairError::Layout(LayoutError::Directory(error))) => Check::bad(
             WHAT,
             Verdict::Fail,
             "the data directories do not belong together",
@@ -77,7 +77,7 @@ fn stopped(opened: Result<Option<Opened>, RepairError>) -> Check {
     }
 }
 
-/// How a start would find the folder.
+/// How a start would find the directory.
 struct Opened {
     /// Why the metadata is damaged: then no broker starts.
     metadata: Option<String>,
@@ -86,15 +86,15 @@ struct Opened {
 
 async fn open_all(
     shard: &Shard,
-    folder: &Path,
+    directory: &Path,
     more: &[PathBuf],
 ) -> Result<Option<Opened>, RepairError> {
-    let data = shard.open_dir(folder).await?;
+    let data = shard.open_dir(directory).await?;
     let Some(identity) = Identity::load(&data).await.map_err(std::io::Error::other)? else {
         return Ok(None);
     };
-    let folders = Folders::find(shard, &data, more).await?;
-    let Some(site) = Site::open(shard, folders, NodeId(identity.node_id)).await? else {
+    let directories = Directories::find(shard, &data, more).await?;
+    let Some(site) = Site::open(shard, directories, NodeId(identity.node_id)).await? else {
         return Ok(None);
     };
     let metadata = site.damaged_metadata().map(|damaged| damaged.fault.clone());
@@ -120,7 +120,7 @@ fn judge(problems: Vec<String>, otherwise: &str) -> Check {
     Check::bad(WHAT, Verdict::Warn, found, remedy)
 }
 
-/// The broker that uses the folder; `in_use` says that there is one.
+/// The broker that uses the directory; `in_use` says that there is one.
 fn ask_broker(config: &Config, in_use: &str) -> Check {
     let answer = match ready::http_address(config) {
         Some(address) => health(config, address),

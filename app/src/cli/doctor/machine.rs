@@ -46,14 +46,14 @@ pub(crate) fn checks() -> Vec<Check> {
     ]
 }
 
-/// The file system that a folder is on.
-pub(crate) fn file_system(folder: &Path) -> Check {
-    judge_file_system(&Mount::of(folder).unwrap_or_default())
+/// The file system that a directory is on.
+pub(crate) fn file_system(directory: &Path) -> Check {
+    judge_file_system(&Mount::of(directory).unwrap_or_default())
 }
 
-/// The warning that a broker logs about the file system of its data folder, if there is one.
-pub(crate) fn file_system_warning(folder: &Path) -> Option<String> {
-    let check = file_system(folder);
+/// The warning that a broker logs about the file system of its data directory, if there is one.
+pub(crate) fn file_system_warning(directory: &Path) -> Option<String> {
+    let check = file_system(directory);
     let text = format!("data directory on {}; {}", check.found, check.change);
     (check.verdict != Verdict::Ok).then_some(text)
 }

@@ -1,7 +1,7 @@
-//! `chronik-server doctor`: checks whether this machine and its data folder are suitable for the
+//! `chronik-server doctor`: checks whether this machine and its data directory are suitable for the
 //! broker, and prints a table.
 //!
-//! Changes nothing: the disk is measured in a temporary folder. The checks include those that
+//! Changes nothing: the disk is measured in a temporary directory. The checks include those that
 //! `standalone` makes when it starts, and some that only warn.
 
 mod check;
@@ -97,7 +97,9 @@ fn checks(Resolved { config, sizing, .. }: &Resolved, measures_disks: bool) -> V
     checks.push(Check::ok("batches", format!("up to {longest} bytes, as far as topics allow it")));
     let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
     match measures_disks {
-        true => checks.extend(folder(config, backend.ok().filter(|_| can_run).map(|it| it.kind()))),
+        true => {
+            checks.extend(directory(config, backend.ok().filter(|_| can_run).map(|it| it.kind())))
+        }
         false => checks.extend(config.data_dirs().map(machine::file_system)),
     }
     checks.extend(security::checks(config));
@@ -157,9 +159,9 @@ fn fit(what: &'static str, Fit { text, warning }: Fit) -> Check {
     }
 }
 
-/// The checks of the data folder: whether it can be written, how fast, how much fits, and whether its
+/// The checks of the data directory: whether it can be written, how fast, how much fits, and whether its
 /// partitions are served. `backend` is `None` if the broker cannot start.
-fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
+fn directory(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
     let data = std::path::absolute(&config.broker.data_dir)
         .unwrap_or_else(|_| config.broker.data_dir.clone());
     let place = existing(&data);
@@ -229,16 +231,16 @@ fn further_folders(config: &Config, backend: IoBackend) -> Vec<Check> {
     checks
 }
 
-/// The folder, or its nearest existing parent.
+/// The directory, or its nearest existing parent.
 fn existing(path: &Path) -> PathBuf {
-    let found = path.ancestors().find(|folder| folder.is_dir());
+    let found = path.ancestors().find(|directory| directory.is_dir());
     found.unwrap_or(Path::new("/")).to_path_buf()
 }
 
 fn measure(backend: IoBackend, place: PathBuf) -> Result<(Probe, rt::Space), Failure> {
     progress::waiting(&format!("measuring the disk of {}", place.display()));
     on_shard_of(backend, move |shard| async move {
-        let failed = |error: std::io::Error| Failure::new(Exit::DataFolder, error.to_string());
+        let failed = |error: std::io::Error| Failure::new(Exit::DataDirectory, error.to_string());
         let above = shard.open_dir(&place).await.map_err(failed)?;
         let space = above.space().await.map_err(failed)?;
         let name = format!(".chronik-doctor-{}", std::process::id());

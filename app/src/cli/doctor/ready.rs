@@ -1,7 +1,7 @@
 //! `chronik-server doctor --ready`: asks the broker of this machine or container whether it serves.
 //!
 //! It is the health check of the image, which has no HTTP client. The options say where the broker
-//! listens. It opens one connection, and never touches the data folder.
+//! listens. It opens one connection, and never touches the data directory.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

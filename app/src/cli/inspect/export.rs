@@ -34,7 +34,7 @@ pub(crate) fn run(source: PathBuf, target: PathBuf) -> Result<(), Failure> {
         };
         export.await.map_err(|error| {
             Failure::new(
-                Exit::DataFolder,
+                Exit::DataDirectory,
                 format!("cannot copy all of {source:?} to {target:?}: {error}"),
             )
         })

@@ -1,4 +1,4 @@
-//! The findings of `inspect` as one JSON document, printed when the whole folder has been read.
+//! The findings of `inspect` as one JSON document, printed when the whole directory has been read.
 //!
 //! A part that was not asked for is null, and so are a node and metadata that do not exist yet.
 
@@ -65,7 +65,7 @@ impl View for Json {
             }
             Finding::Part(_)
             | Finding::Nothing
-            | Finding::Folder(_)
+            | Finding::Directory(_)
             | Finding::SegmentBegins(..) => {}
         }
     }

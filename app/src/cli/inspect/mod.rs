@@ -1,6 +1,6 @@
-//! `chronik-server inspect`: the contents of a stopped broker's data folder.
+//! `chronik-server inspect`: the contents of a stopped broker's data directory.
 //!
-//! Changes only the name in the lock file, which it locks while it reads, because the folder of a
+//! Changes only the name in the lock file, which it locks while it reads, because the directory of a
 //! running broker changes. `--force-read` reads it without the lock. The text can be larger than
 //! the memory, so a view gets each finding as soon as it is read.
 
@@ -17,7 +17,7 @@ use rt::{Dir, Shard, ShardId};
 use shards::log::{BatchReport, Offset, SegmentReport, StateReport};
 use shards::offline::{metadata, Metadata};
 use shards::META_SHARD;
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::inspect::InspectOptions;
 use wal::layout::Layout;
 use wal::GroupId;
@@ -26,8 +26,8 @@ use super::client::connect::on_shard;
 use super::output::format_flag;
 use super::{options, progress};
 use crate::cli::report::Format;
+use crate::directory::DataDirectory;
 use crate::failure::{Exit, Failure};
-use crate::folder::DataFolder;
 
 const PARTS: [&str; 4] = ["node", "metadata", "wal", "segments"];
 /// The identity file of a node, which is text.
@@ -46,7 +46,7 @@ pub(crate) fn command() -> Command {
                 .value_parser(PARTS)
                 .help("The part of the data directory to show [default: all]"),
         );
-    options::with_folder(command)
+    options::with_directory(command)
         .arg(format_flag())
         .arg(flag("frames", "Print each frame of the write-ahead log"))
         .arg(flag("records", "Print each record of the write-ahead log"))
@@ -71,11 +71,11 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         return export::run(source.clone(), target.clone());
     }
     let job = Job::read(matches);
-    let config = options::of_folder(matches)?;
-    let (folder, more) = (config.broker.data_dir, config.broker.more_data_dirs);
+    let config = options::of_directory(matches)?;
+    let (directory, more) = (config.broker.data_dir, config.broker.more_data_dirs);
     let _claim = match matches.get_flag("force-read") {
         true => None,
-        false => Some(DataFolder::claim_all(&folder, &more).map_err(|failure| {
+        false => Some(DataDirectory::claim_all(&directory, &more).map_err(|failure| {
             failure.detail(
                 "use --force-read to read it without the lock; the output may be inconsistent",
             )
@@ -87,7 +87,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             Format::Text => Box::<text::Text>::default(),
             Format::Json => Box::<json::Json>::default(),
         };
-        let read = job.run(&shard, &folder, &more, view.as_mut()).await;
+        let read = job.run(&shard, &directory, &more, view.as_mut()).await;
         view.end(read.is_ok());
         read
     })
@@ -111,8 +111,8 @@ enum Finding<'a> {
     /// The write-ahead log of this shard begins.
     Wal(u16),
     WalLine(&'a str),
-    /// The segments of one of several data folders begin.
-    Folder(&'a Path),
+    /// The segments of one of several data directories begin.
+    Directory(&'a Path),
     /// It follows all segments.
     Kept(shards::log::KeptStats),
     SegmentBegins(&'a Replica, Offset),
@@ -129,7 +129,7 @@ struct Node<'a> {
     identity: Result<Option<Identity>, IdentityError>,
 }
 
-/// The folder of a replica, and the names on the way to it.
+/// The directory of a replica, and the names on the way to it.
 struct Replica {
     dir: Dir,
     topic: String,
@@ -161,19 +161,19 @@ impl Job {
     async fn run(
         &self,
         shard: &Shard,
-        folder: &Path,
+        directory: &Path,
         more: &[PathBuf],
         view: &mut dyn View,
     ) -> Result<(), Failure> {
         let data =
-            shard.open_dir(folder).await.map_err(|error| unreadable("data directory", error))?;
+            shard.open_dir(directory).await.map_err(|error| unreadable("data directory", error))?;
         let layout = Layout::load(&data).await.map_err(|error| unreadable("layout", error))?;
         if self.parts != ["node"] {
-            super::old_folder::refuse(&data).await?;
+            super::old_directory::refuse(&data).await?;
         }
-        let folders = async || {
-            let found = Folders::find(shard, &data, more).await;
-            found.map_err(|error| Failure::new(Exit::DataFolder, error.to_string()))
+        let directories = async || {
+            let found = Directories::find(shard, &data, more).await;
+            found.map_err(|error| Failure::new(Exit::DataDirectory, error.to_string()))
         };
         for part in PARTS {
             if !self.parts.is_empty() && !self.parts.iter().any(|wanted| wanted == part) {
@@ -188,8 +188,10 @@ impl Job {
                     Some(found) => view.add(Finding::Metadata(&found)),
                     None => view.add(Finding::Nothing),
                 },
-                "wal" => self.read_wal(shard, &folders().await?, layout, view).await?,
-                _ => segments::read(shard, &folders().await?, layout, self.batches, view).await?,
+                "wal" => self.read_wal(shard, &directories().await?, layout, view).await?,
+                _ => {
+                    segments::read(shard, &directories().await?, layout, self.batches, view).await?
+                }
             }
         }
         Ok(())
@@ -198,7 +200,7 @@ impl Job {
     async fn read_wal(
         &self,
         shard: &Shard,
-        all: &Folders,
+        all: &Directories,
         layout: Option<&Layout>,
         view: &mut dyn View,
     ) -> Result<(), Failure> {
@@ -209,8 +211,8 @@ impl Job {
         for number in 0..layout.shards {
             view.add(Finding::Wal(number));
             progress::count("write-ahead logs read", number.into(), layout.shards.into());
-            let data = &all.all()[layout.folder_of(ShardId(number))];
-            let Some(dir) = log_folder(data, layout, number).await? else {
+            let data = &all.all()[layout.directory_of(ShardId(number))];
+            let Some(dir) = log_directory(data, layout, number).await? else {
                 view.add(Finding::Nothing);
                 continue;
             };
@@ -225,7 +227,7 @@ impl Job {
 }
 
 fn unreadable(what: &str, error: impl std::fmt::Display) -> Failure {
-    Failure::new(Exit::DataFolder, format!("{what}: {error}"))
+    Failure::new(Exit::DataDirectory, format!("{what}: {error}"))
         .hint("is this the data directory of a broker of this version, and readable by this user?")
 }
 
@@ -259,12 +261,12 @@ async fn read_metadata(
     layout: Option<&Layout>,
 ) -> Result<Option<Metadata>, Failure> {
     let Some(layout) = layout else { return Ok(None) };
-    let Some(log) = log_folder(data, layout, META_SHARD.0).await? else { return Ok(None) };
+    let Some(log) = log_directory(data, layout, META_SHARD.0).await? else { return Ok(None) };
     metadata(shard, data, &log).await.map_err(|error| unreadable("metadata", error))
 }
 
-/// The folder of one shard's log in the current generation.
-async fn log_folder(data: &Dir, layout: &Layout, shard: u16) -> Result<Option<Dir>, Failure> {
+/// The directory of one shard's log in the current generation.
+async fn log_directory(data: &Dir, layout: &Layout, shard: u16) -> Result<Option<Dir>, Failure> {
     let Some(wal) = subfolder(data, "wal").await? else { return Ok(None) };
     let generation = layout.generation.to_string();
     let Some(generation) = subfolder(&wal, &generation).await? else { return Ok(None) };

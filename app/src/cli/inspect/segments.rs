@@ -1,4 +1,4 @@
-//! The part `segments` of `inspect`: reads every segment and state file below the data folders.
+//! The part `segments` of `inspect`: reads every segment and state file below the data directories.
 //!
 //! It lists the replicas first, so that the progress bar knows how many bytes there are.
 
@@ -8,12 +8,12 @@ use shards::log::{
     inspect_list, inspect_segment, inspect_state_files, KeptSurvey, LogCheckpoint,
     PartitionIdentity,
 };
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::layout::Layout;
 use wal::repair::StoppedLog;
 use wal::ReplicaId;
 
-use super::{log_folder, subfolder, unreadable, Finding, Replica, View};
+use super::{log_directory, subfolder, unreadable, Finding, Replica, View};
 use crate::cli::progress;
 use crate::failure::Failure;
 
@@ -22,7 +22,7 @@ const PROGRESS_STEP_BYTES: u64 = 1 << 20;
 
 pub(crate) async fn read(
     shard: &Shard,
-    all: &Folders,
+    all: &Directories,
     layout: Option<&Layout>,
     with_batches: bool,
     view: &mut dyn View,
@@ -30,7 +30,7 @@ pub(crate) async fn read(
     let checkpoints = Checkpoints::read(shard, all, layout).await?;
     let mut listed = Vec::new();
     for data in all.all() {
-        if let Some(topics) = subfolder(data, shards::storage::FOLDER).await? {
+        if let Some(topics) = subfolder(data, shards::storage::DIRECTORY).await? {
             let places = list(&topics).await?;
             listed.push((data, topics, places));
         }
@@ -41,7 +41,7 @@ pub(crate) async fn read(
     let mut any = false;
     for (data, topics, places) in listed {
         if all.all().len() > 1 {
-            reader.view.add(Finding::Folder(data.path()));
+            reader.view.add(Finding::Directory(data.path()));
         }
         for Place { names: [topic, partition, name], .. } in places {
             let dir = open(&open(&open(&topics, &topic).await?, &partition).await?, &name).await?;
@@ -55,9 +55,9 @@ pub(crate) async fn read(
     Ok(())
 }
 
-/// A replica whose folder is not open: a node may have more replicas than this process may have files.
+/// A replica whose directory is not open: a node may have more replicas than this process may have files.
 struct Place {
-    /// Of the folders of its topic, its partition and itself.
+    /// Of the directories of its topic, its partition and itself.
     names: [String; 3],
     /// Of its segments.
     bytes: u64,
@@ -65,11 +65,11 @@ struct Place {
 
 async fn list(topics: &Dir) -> Result<Vec<Place>, Failure> {
     let mut places = Vec::new();
-    for topic in folders(topics).await? {
+    for topic in directories(topics).await? {
         let dir = open(topics, &topic).await?;
-        for partition in folders(&dir).await? {
+        for partition in directories(&dir).await? {
             let dir = open(&dir, &partition).await?;
-            for name in folders(&dir).await? {
+            for name in directories(&dir).await? {
                 let files = open(&dir, &name).await?.list().await.map_err(failed)?;
                 let bytes =
                     files.iter().filter(|it| it.name.ends_with(".log")).map(|it| it.len).sum();
@@ -94,7 +94,7 @@ impl Reader<'_> {
     /// Returns whether the replica has segments.
     async fn read(&mut self, replica: &Replica) -> Result<bool, Failure> {
         let Replica { dir, topic, partition, name } = replica;
-        let identity = PartitionIdentity::of_folders(topic, partition, name);
+        let identity = PartitionIdentity::of_directories(topic, partition, name);
         let checkpoint = identity.and_then(|identity| self.checkpoints.of(&identity));
         let active = checkpoint.as_ref().and_then(|checkpoint| checkpoint.active.as_ref());
         let segments = inspect_list(dir).await.map_err(failed)?;
@@ -131,14 +131,14 @@ impl Checkpoints {
     /// As far as they can be read: `inspect wal` shows what is wrong with them.
     async fn read(
         shard: &Shard,
-        all: &Folders,
+        all: &Directories,
         layout: Option<&Layout>,
     ) -> Result<Checkpoints, Failure> {
         let mut found = Vec::new();
         let Some(layout) = layout else { return Ok(Checkpoints(found)) };
         for number in 0..layout.shards {
-            let data = &all.all()[layout.folder_of(ShardId(number))];
-            let Some(dir) = log_folder(data, layout, number).await? else { continue };
+            let data = &all.all()[layout.directory_of(ShardId(number))];
+            let Some(dir) = log_directory(data, layout, number).await? else { continue };
             let identity = layout.identity(ShardId(number));
             let Ok(log) = StoppedLog::read(shard, &dir, identity).await else { continue };
             found.extend(log.replicas.into_iter().filter_map(|(owner, known)| {
@@ -164,11 +164,11 @@ async fn open(dir: &Dir, name: &str) -> Result<Dir, Failure> {
     dir.open_subdir(name).await.map_err(failed)
 }
 
-/// The folders within a folder, by name; numbers by value.
-async fn folders(dir: &Dir) -> Result<Vec<String>, Failure> {
+/// The directories within a directory, by name; numbers by value.
+async fn directories(dir: &Dir) -> Result<Vec<String>, Failure> {
     let entries = dir.list().await.map_err(|error| unreadable("directory", error))?;
-    let folders = entries.into_iter().filter(|entry| entry.is_dir);
-    let mut names: Vec<String> = folders.map(|entry| entry.name).collect();
+    let directories = entries.into_iter().filter(|entry| entry.is_dir);
+    let mut names: Vec<String> = directories.map(|entry| entry.name).collect();
     names.sort_by_key(|name| (name.parse::<i64>().unwrap_or(i64::MAX), name.clone()));
     Ok(names)
 }

@@ -1,4 +1,4 @@
-//! The findings of `inspect` as text, printed while the folder is read.
+//! The findings of `inspect` as text, printed while the directory is read.
 
 use shards::log::{BatchReport, SegmentReport, StateReport};
 use shards::metadata::Image;
@@ -41,7 +41,7 @@ fn describe(finding: Finding<'_>) -> String {
         Finding::Metadata(found) => describe_metadata(found),
         Finding::Wal(shard) => format!("shard {shard}\n"),
         Finding::WalLine(line) => format!("  {line}\n"),
-        Finding::Folder(path) => format!("data directory {}\n", path.display()),
+        Finding::Directory(path) => format!("data directory {}\n", path.display()),
         Finding::SegmentBegins(replica, base) => format!("{} segment {base}\n", place(replica)),
         Finding::Kept(kept) if kept.links == 0 => String::new(),
         Finding::Kept(kept) => {

@@ -13,7 +13,7 @@ use wal::Owner;
 pub(crate) struct Findings<'a> {
     pub metadata: Option<&'a MendedMetadata>,
     pub partitions: &'a [DamagedPartition],
-    /// Once the repair is done: the folders that have the damaged files.
+    /// Once the repair is done: the directories that have the damaged files.
     pub repaired: Option<Vec<PathBuf>>,
     /// By replica: the records that the repair has aborted.
     pub aborted: BTreeMap<Owner, Vec<AbortedRecords>>,
@@ -47,7 +47,7 @@ impl Findings<'_> {
         let metadata = self.metadata.map(|damaged| {
             json!({ "damage": damaged.fault, "changes_may_be_lost": damaged.are_changes_in_doubt })
         });
-        let folders = self.repaired.iter().flatten().map(|path| path.to_string_lossy());
+        let directories = self.repaired.iter().flatten().map(|path| path.to_string_lossy());
         let aborted = self.aborted().map(|(damaged, records)| {
             json!({
                 "topic": &*damaged.topic,
@@ -61,7 +61,7 @@ impl Findings<'_> {
             "metadata": metadata,
             "partitions": self.partitions.iter().map(partition_json).collect::<Value>(),
             "repaired": self.repaired.is_some(),
-            "damaged_files_in": folders.collect::<Value>(),
+            "damaged_files_in": directories.collect::<Value>(),
             "aborted_transactions": aborted.collect::<Value>(),
         })
     }

@@ -1,7 +1,7 @@
 //! `chronik-server repair`: brings partitions back that a stopped broker has taken offline.
 //!
 //! Lists what is damaged and lost, and changes nothing before that is confirmed. Holds the lock of the
-//! data folder from the first look to the end. What it does is in `shards/src/repair`.
+//! data directory from the first look to the end. What it does is in `shards/src/repair`.
 
 mod findings;
 
@@ -15,7 +15,7 @@ use clap::{ArgMatches, Command};
 use rt::{Either, Shard};
 use shards::metadata::NodeId;
 use shards::repair::{Progress, RepairError, Site};
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::WalOptions;
 
 use super::client::connect::on_shard;
@@ -23,8 +23,8 @@ use super::cluster::progress::{bytes, Meter};
 use super::output::format_flag;
 use super::{confirm, options, progress};
 use crate::cli::report::Format;
+use crate::directory::DataDirectory;
 use crate::failure::{Exit, Failure};
-use crate::folder::DataFolder;
 use findings::{count, Findings, Repairable};
 
 /// What is left to do when not even the metadata can be repaired.
@@ -47,17 +47,17 @@ pub(crate) fn command() -> Command {
              from a backup instead if that has the lost records. Never do so on a cluster member: \
              the other replicas rely on the writes that it has acknowledged.",
         );
-    options::with_folder(command)
+    options::with_directory(command)
         .arg(confirm::flag("Repair without confirmation"))
         .arg(format_flag())
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let config = options::of_folder(matches)?;
-    let (folder, more) = (config.broker.data_dir, config.broker.more_data_dirs);
-    let _claims = DataFolder::claim_all(&folder, &more)?;
+    let config = options::of_directory(matches)?;
+    let (directory, more) = (config.broker.data_dir, config.broker.more_data_dirs);
+    let _claims = DataDirectory::claim_all(&directory, &more)?;
     let job = Job {
-        folder,
+        directory,
         more,
         budget_bytes: config.broker.wal_budget_bytes,
         yes: confirm::is_given(matches),
@@ -67,7 +67,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 struct Job {
-    folder: PathBuf,
+    directory: PathBuf,
     more: Vec<PathBuf>,
     /// Of the write-ahead log.
     budget_bytes: u64,
@@ -78,17 +78,17 @@ struct Job {
 impl Job {
     async fn run(&self, shard: &Shard) -> Result<(), Failure> {
         let unusable = |error: &dyn std::fmt::Display| {
-            Failure::new(Exit::DataFolder, format!("the data directory cannot be read: {error}"))
+            Failure::new(Exit::DataDirectory, format!("the data directory cannot be read: {error}"))
         };
-        let data = shard.open_dir(&self.folder).await.map_err(|error| unusable(&error))?;
-        super::old_folder::refuse(&data).await?;
+        let data = shard.open_dir(&self.directory).await.map_err(|error| unusable(&error))?;
+        super::old_directory::refuse(&data).await?;
         let identity = Identity::load(&data).await.map_err(|error| unusable(&error))?;
         let node = identity.map(|identity| NodeId(identity.node_id));
-        let folders =
-            Folders::find(shard, &data, &self.more).await.map_err(|error| unusable(&error))?;
+        let directories =
+            Directories::find(shard, &data, &self.more).await.map_err(|error| unusable(&error))?;
         progress::waiting("reading the write-ahead log");
         let site = match node {
-            Some(node) => Site::open(shard, folders, node).await,
+            Some(node) => Site::open(shard, directories, node).await,
             None => Ok(None),
         };
         let (Some(node), Some(site)) = (node, site.map_err(failed)?) else {
@@ -129,8 +129,9 @@ impl Job {
         let options = WalOptions::for_shards(self.budget_bytes, site.shards());
         let repairing = site.repair(findings.partitions, options);
         let repaired = watched(shard, site, Step::Repair, repairing).await.map_err(failed)?;
-        let folders = [&self.folder].into_iter().chain(&self.more);
-        let places = folders.filter_map(|folder| Some(folder.join(repaired.aside.as_ref()?)));
+        let directories = [&self.directory].into_iter().chain(&self.more);
+        let places =
+            directories.filter_map(|directory| Some(directory.join(repaired.aside.as_ref()?)));
         findings.repaired = Some(places.filter(|place| place.is_dir()).collect());
         findings.aborted = repaired.aborted;
         Ok(())
@@ -188,5 +189,5 @@ fn failed(error: RepairError) -> Failure {
         RepairError::Metadata(_) => WITHOUT_METADATA,
         _ => "nothing that can be read is lost; when the cause is gone, run the repair again",
     };
-    Failure::new(Exit::DataFolder, error.to_string()).hint(hint)
+    Failure::new(Exit::DataDirectory, error.to_string()).hint(hint)
 }

@@ -121,15 +121,15 @@ fn plan(directory: &Path, matches: &ArgMatches) -> Result<Plan, Failure> {
 }
 
 fn profile(directory: &Path, plan: &Plan) -> Result<(String, Profile), Failure> {
-    let folder = directory.canonicalize().or_else(|_| std::path::absolute(directory));
-    let folder = folder
+    let dir = directory.canonicalize().or_else(|_| std::path::absolute(directory));
+    let dir = dir
         .map_err(|error| Failure::new(Exit::Usage, format!("{}: {error}", directory.display())))?;
-    let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let profile = Profile {
         bootstrap_servers: Some(plan.bootstrap_servers()),
-        command_config: Some(folder.join(PROPERTIES)),
-        admin_token_file: Some(folder.join("certs/admin-token")),
-        folder: Some(folder),
+        command_config: Some(dir.join(PROPERTIES)),
+        admin_token_file: Some(dir.join("certs/admin-token")),
+        folder: Some(dir),
     };
     Ok((name, profile))
 }

@@ -38,23 +38,23 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     // Gives each command its full name, and the flags that it inherits.
     program.build();
     let command = help::find(&program, matches)?;
-    let Some(folder) = matches.get_one::<PathBuf>("dir") else {
+    let Some(directory) = matches.get_one::<PathBuf>("dir") else {
         print(&page(command));
         return Ok(());
     };
-    std::fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
-    let count = write_pages(command, folder)?;
+    std::fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
+    let count = write_pages(command, directory)?;
     let pages = if count == 1 { "page" } else { "pages" };
-    note(&format!("{count} {pages} written to {}", folder.display()));
+    note(&format!("{count} {pages} written to {}", directory.display()));
     Ok(())
 }
 
 /// Returns the number of pages.
-fn write_pages(command: &Command, folder: &Path) -> Result<usize, Failure> {
-    let path = folder.join(format!("{}.1", title(command)));
+fn write_pages(command: &Command, directory: &Path) -> Result<usize, Failure> {
+    let path = directory.join(format!("{}.1", title(command)));
     std::fs::write(&path, page(command)).map_err(|error| unwritable(&path, &error))?;
     let below = command.get_subcommands().filter(|it| !it.is_hide_set());
-    Ok(1 + below.map(|it| write_pages(it, folder)).sum::<Result<usize, _>>()?)
+    Ok(1 + below.map(|it| write_pages(it, directory)).sum::<Result<usize, _>>()?)
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {

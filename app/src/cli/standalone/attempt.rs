@@ -83,11 +83,11 @@ impl Attempt {
         }
     }
 
-    /// Takes the number of shards from the data folder.
+    /// Takes the number of shards from the data directory.
     fn keep_shards(&mut self, failure: Failure) -> Result<(), Failure> {
-        let folder = self.config.broker.data_dir.clone();
+        let directory = self.config.broker.data_dir.clone();
         let stored = on_shard(move |shard| async move {
-            let Ok(data) = shard.open_dir(&folder).await else { return Ok(None) };
+            let Ok(data) = shard.open_dir(&directory).await else { return Ok(None) };
             Ok(Layout::load(&data).await.ok().flatten().map(|layout| layout.shards))
         })?;
         let wanted = std::mem::replace(&mut self.config.shards, stored);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bootstrap::Remains;
 use rt::Shard;
 use shards::config::PeerOptions;
-use wal::folders::Folders;
+use wal::directories::Directories;
 use wal::WalOptions;
 
 use crate::cli::client::connect::{host_and_port, on_shard};
@@ -23,19 +23,21 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// Lost partitions that are named.
 const NAMED_MAX: usize = 20;
 
-/// The caller has locked the data folder.
+/// The caller has locked the data directory.
 pub(crate) fn run(config: &Config) -> Result<(), Failure> {
     let own = own_peer(config)?;
     let listed = config.peers.iter().filter(|peer| peer.node != own.node);
     let listed = listed.map(|peer| (peer.node.0, raft_address(peer))).collect();
-    let (folder, budget_bytes) = (config.broker.data_dir.clone(), config.broker.wal_budget_bytes);
+    let (directory, budget_bytes) =
+        (config.broker.data_dir.clone(), config.broker.wal_budget_bytes);
     let (more, has_bucket) = (config.broker.more_data_dirs.clone(), config.object_store.is_set());
     on_shard(move |shard| async move {
         let failed =
-            |error: &dyn std::fmt::Display| Failure::new(Exit::DataFolder, error.to_string());
-        let data = shard.open_dir(&folder).await.map_err(|error| failed(&error))?;
-        let folders = Folders::find(&shard, &data, &more).await.map_err(|error| failed(&error))?;
-        let remains = Remains::read(&shard, &folders).await.map_err(|error| failed(&error))?;
+            |error: &dyn std::fmt::Display| Failure::new(Exit::DataDirectory, error.to_string());
+        let data = shard.open_dir(&directory).await.map_err(|error| failed(&error))?;
+        let directories =
+            Directories::find(&shard, &data, &more).await.map_err(|error| failed(&error))?;
+        let remains = Remains::read(&shard, &directories).await.map_err(|error| failed(&error))?;
         if remains.survey.others.is_empty() {
             tracing::warn!(
                 "force_bootstrap has no effect: this node is the only one of its cluster"

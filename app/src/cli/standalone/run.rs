@@ -1,6 +1,6 @@
 //! `standalone`: runs a broker with a checked configuration until it is stopped.
 //!
-//! Prepares the process (signals, open files, data folder, port), starts the shards, and
+//! Prepares the process (signals, open files, data directory, port), starts the shards, and
 //! waits. `shards` and `bootstrap` contain the broker itself.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -34,8 +34,8 @@ use crate::audit_log::AuditLog;
 use crate::cli::doctor::machine::file_system_warning;
 use crate::cli::link::sources::SourceFiles;
 use crate::config::{Config, Resolved, Sources};
+use crate::directory::{self, DataDirectory};
 use crate::failure::{Exit, Failure};
-use crate::folder::{self, DataFolder};
 use crate::host::{causes, cgroup, memory};
 use crate::logging::{last_run, Logging};
 use crate::offline_dirs::{self, Probe};
@@ -46,7 +46,7 @@ const FLUSH_LIMIT: Duration = Duration::from_secs(8);
 
 /// The assumed limit of open files if the system does not provide it.
 const OPEN_FILES_USUAL: u64 = 1024;
-/// Descriptors that are not client connections: standard streams, rings, listeners, folders, and the
+/// Descriptors that are not client connections: standard streams, rings, listeners, directories, and the
 /// admin port's reserve for probes.
 const FILES_OF_PROCESS: u64 = 128;
 const ADMIN_CONNECTIONS_MAX: u32 = 2048;
@@ -82,14 +82,14 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     reloader.report(move || warnings.clone());
     let (backend, of_host) = validate_host(&mut config, Probe::Write)?;
     of_files.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
-    let _folders = prepare_data_dirs(&mut config, has_kafka_settings)?;
+    let _directories = prepare_data_dirs(&mut config, has_kafka_settings)?;
     let audit = audit_log(&config, &mut reloader)?;
     force_bootstrap(&config, &security, audit.as_ref())?;
     let kafka_address = SocketAddr::new(config.broker.bind_addr, config.broker.kafka_port);
     let port = PortClaim::of(&config, kafka_address, Use::Kafka)?;
     let others = claim_listeners(&config, &mut security.listeners, &port)?;
     let raft_claim = claim_raft_port(&mut config)?;
-    // Only one shard listens there. A start that would fail must not migrate the folder first.
+    // Only one shard listens there. A start that would fail must not migrate the directory first.
     for (address, purpose) in http_ports(&config) {
         PortClaim::of(&config, address, purpose)?;
     }
@@ -190,8 +190,9 @@ fn elastic_cache(
 fn prepare_data_dirs(
     config: &mut Config,
     has_kafka_settings: bool,
-) -> Result<Vec<DataFolder>, Failure> {
-    let folders = DataFolder::claim_all(&config.broker.data_dir, &config.broker.more_data_dirs)?;
+) -> Result<Vec<DataDirectory>, Failure> {
+    let directories =
+        DataDirectory::claim_all(&config.broker.data_dir, &config.broker.more_data_dirs)?;
     if has_kafka_settings {
         crate::config::mark(&config.broker.data_dir)
             .map_err(|error| machine("the data directory cannot be written", &error))?;
@@ -202,7 +203,7 @@ fn prepare_data_dirs(
     for warning in config.data_dirs().filter_map(file_system_warning) {
         tracing::warn!("{warning}");
     }
-    Ok(folders)
+    Ok(directories)
 }
 
 fn screen(
@@ -389,7 +390,7 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     let reason = reason.filter(|_| !has_left);
     shards::lifecycle::stop(broker, FLUSH_LIMIT).await;
     let failure =
-        |reason| Failure::new(Exit::DataFolder, format!("the broker has stopped: {reason}"));
+        |reason| Failure::new(Exit::DataDirectory, format!("the broker has stopped: {reason}"));
     reason.map_or(Ok(()), |reason| Err(Setback::Final(failure(reason))))
 }
 
@@ -454,7 +455,7 @@ fn schema_registry(config: &Config, descriptors: Descriptors) -> Option<SchemaRe
 
 /// The host names that HTTP requests may use.
 fn http_hosts(config: &Config) -> Vec<String> {
-    let own = ["localhost".to_owned(), folder::host_name()];
+    let own = ["localhost".to_owned(), directory::host_name()];
     own.into_iter().chain(config.published_hosts()).collect()
 }
 
@@ -542,7 +543,7 @@ fn host_and_port(host: &str, port: u16) -> String {
     }
 }
 
-/// The absolute paths of all data folders, separated by commas.
+/// The absolute paths of all data directories, separated by commas.
 fn data_dirs(config: &Config) -> String {
     config
         .data_dirs()
@@ -582,7 +583,7 @@ pub(super) fn refused(options: &Options, error: &StartError) -> Failure {
         }
         StartError::Formation(FormationError::TimedOut(..)) => Exit::NoCluster,
         StartError::Submit(_) => Exit::Failed,
-        _ => Exit::DataFolder,
+        _ => Exit::DataDirectory,
     };
     let data = options.data_dir.display();
     let failure = Failure::new(exit, format!("the broker cannot start: {error}"))
@@ -596,7 +597,7 @@ pub(super) fn refused(options: &Options, error: &StartError) -> Failure {
             "if you have forgotten --config or a variable, add it. To open the cluster on purpose, \
              start this node once with --lower-security",
         ),
-        false if is_denial(&failure.message) && exit == Exit::DataFolder => failure.hint(DENIAL_HINT),
+        false if is_denial(&failure.message) && exit == Exit::DataDirectory => failure.hint(DENIAL_HINT),
         // The layers below do not know whether the node has a cluster.
         false if options.cluster.is_some() && failure.message.contains("backup") => {
             let node = options.settings.node();

@@ -15,8 +15,8 @@ use shards::metadata::NodeId;
 use super::{force, port, run};
 use crate::cli::client::connect::on_shard;
 use crate::config::Config;
+use crate::directory::DataDirectory;
 use crate::failure::{Exit, Failure};
-use crate::folder::DataFolder;
 use crate::host::backend::{self, Backend};
 use crate::offline_dirs::{self, Probe};
 use crate::secrets::{self, Reloader};
@@ -67,7 +67,7 @@ fn dry_run_on_host(
     warnings.extend(offline.map(|it| format!("the data directory {} is offline", it.display())));
     // A start applies the remaining rules while it locks and opens the directories.
     for path in config.data_dirs() {
-        match DataFolder::check(path)? {
+        match DataDirectory::check(path)? {
             Some(failure) if is_own_host => return Err(failure),
             doubt => warnings.extend(doubt.map(|it| it.message)),
         }
@@ -80,7 +80,7 @@ fn dry_run_on_host(
         let is_member = checked.map_err(|error| run::refused(&options, &error))?;
         match config.force_bootstrap && !is_member {
             true => {
-                Err(Failure::new(Exit::DataFolder, bootstrap::AloneError::NoCluster.to_string()))
+                Err(Failure::new(Exit::DataDirectory, bootstrap::AloneError::NoCluster.to_string()))
             }
             false => Ok(warnings),
         }

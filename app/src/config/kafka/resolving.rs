@@ -58,7 +58,7 @@ impl Resolver {
             if key.name == "data_dir"
                 && matches!(origin, Origin::Environment(_))
                 && !self.is_converting
-                && self.keeps_folder(&text, &origin)
+                && self.keeps_directory(&text, &origin)
             {
                 stays = true;
                 continue;
@@ -94,8 +94,8 @@ impl Resolver {
     }
 
     /// A variable that was without effect must not lead a node away from its records.
-    fn keeps_folder(&mut self, named: &str, origin: &Origin) -> bool {
-        let has_data = |folder: &Path| holds_data(folder).unwrap_or(false);
+    fn keeps_directory(&mut self, named: &str, origin: &Origin) -> bool {
+        let has_data = |directory: &Path| holds_data(directory).unwrap_or(false);
         let in_file = self.chosen.get("data_dir").map(|(value, _)| value.text());
         let of_installation = self.environment.get(DEFAULT_VARIABLE).cloned();
         let usual =
@@ -122,9 +122,9 @@ impl Resolver {
     pub(in crate::config) fn fit_kafka_settings(&mut self) {
         let fatal = self.complete_kafka_settings();
         self.mistakes.extend(fatal.map(Mistake::Contradiction));
-        let folder = self.chosen.get("data_dir").filter(|_| self.of_kafka.contains("data_dir"));
+        let directory = self.chosen.get("data_dir").filter(|_| self.of_kafka.contains("data_dir"));
         if let Some((value, origin)) =
-            folder.filter(|it| Path::new(&it.0.text()).join("meta.properties").exists())
+            directory.filter(|it| Path::new(&it.0.text()).join("meta.properties").exists())
         {
             self.mistakes.push(Mistake::Contradiction(format!(
                 "{origin}: {value} holds the logs of Kafka, which this broker cannot read\n  hint: name an empty directory"

@@ -48,10 +48,10 @@ pub(crate) fn check_confirmed(resolved: &Resolved) -> Result<(), Failure> {
 }
 
 /// Records that later starts apply all settings too. The data directory must exist.
-pub(crate) fn mark(folder: &std::path::Path) -> io::Result<()> {
-    if !folder.join(MARK).exists() {
-        std::fs::File::create(folder.join(MARK))?.sync_all()?;
-        std::fs::File::open(folder)?.sync_all()?;
+pub(crate) fn mark(directory: &std::path::Path) -> io::Result<()> {
+    if !directory.join(MARK).exists() {
+        std::fs::File::create(directory.join(MARK))?.sync_all()?;
+        std::fs::File::open(directory)?.sync_all()?;
     }
     Ok(())
 }

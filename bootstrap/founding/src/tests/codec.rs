@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 use wal::{NodeId, ReplicaId};
 
-use super::{config, folder, set};
+use super::{config, directory, set};
 use crate::codec::MESSAGE_BYTES_MAX;
 use crate::{
     Address, Ballot, Body, Cluster, ClusterRef, DecodeError, Member, Message, Sender, Stored,
@@ -13,7 +13,7 @@ use crate::{
 
 fn member(node: i32, host: &str) -> Member {
     let address = Address { host: host.into(), kafka_port: 9092, raft_port: 9093 };
-    Member { node: NodeId(node), uuid: folder(NodeId(node), 0), address }
+    Member { node: NodeId(node), uuid: directory(NodeId(node), 0), address }
 }
 
 fn cluster() -> Cluster {
@@ -21,11 +21,11 @@ fn cluster() -> Cluster {
 }
 
 fn ballot() -> Ballot {
-    Ballot { round: 5, node: NodeId(1), uuid: folder(NodeId(1), 0) }
+    Ballot { round: 5, node: NodeId(1), uuid: directory(NodeId(1), 0) }
 }
 
 fn uuids() -> BTreeMap<NodeId, Uuid> {
-    [1, 3].map(|node| (NodeId(node), folder(NodeId(node), 0))).into()
+    [1, 3].map(|node| (NodeId(node), directory(NodeId(node), 0))).into()
 }
 
 fn bodies() -> Vec<Body> {
@@ -52,7 +52,7 @@ fn message(body: Body) -> Message {
     let from = Sender {
         cluster_name: "chronik".into(),
         node: NodeId(1),
-        uuid: folder(NodeId(1), 0),
+        uuid: directory(NodeId(1), 0),
         address: member(1, "a").address,
         list: set(&[1, 2, 3]),
         expected: 3,

@@ -23,8 +23,8 @@ const SHORTEST: Rules = Rules {
     mutation: None,
 };
 
-/// The UUID of a node's data folder; a lost one is replaced by that of the next life.
-fn folder(node: NodeId, life: u8) -> Uuid {
+/// The UUID of a node's data directory; a lost one is replaced by that of the next life.
+fn directory(node: NodeId, life: u8) -> Uuid {
     Uuid::from_u128((node.0 as u128) << 8 | u128::from(life))
 }
 
@@ -38,13 +38,13 @@ fn config(node: i32, list: &[i32], life: u8, start: u8) -> Config {
     Config {
         cluster_name: "chronik".into(),
         node,
-        uuid: folder(node, life),
+        uuid: directory(node, life),
         founders: Founders::Listed,
         peers: peers.collect(),
         gaps: Gaps::default(),
         manual: false,
         cluster_id: Uuid::from_u128(
-            1 << 64 | folder(node, life).as_u128() << 8 | u128::from(start),
+            1 << 64 | directory(node, life).as_u128() << 8 | u128::from(start),
         ),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use wal::NodeId;
 
-use super::{config, folder, guessing, naming, set, to_all, view};
+use super::{config, directory, guessing, naming, set, to_all, view};
 use crate::{
     check_peers, Body, Config, ConfigError, Decision, Effects, Founders, Founding, Gaps, Level,
     Message, Named, PeerState, Phase, Stored,
@@ -341,7 +341,7 @@ fn a_node_that_lost_its_votes_does_not_count() {
     assert!(room.says(3, "node 2 has another UUID than before"), "{:?}", room.log[&3]);
     assert!(room.says(2, "the other nodes know node 2 with the UUID"), "{:?}", room.log[&2]);
     let state = room.nodes[&3].status().peers[1].2;
-    assert_eq!(state, PeerState::OtherUuid(folder(NodeId(2), 0)));
+    assert_eq!(state, PeerState::OtherUuid(directory(NodeId(2), 0)));
     // Node 1 returns: it and node 3 are enough, and the vote of the first time stands.
     room.disks.insert(1, first);
     room.start(config(1, LIST, 0, 1));
@@ -366,7 +366,7 @@ fn a_member_refuses_a_taken_id_until_its_holder_is_removed() {
     assert!(room.decisions.is_empty());
     assert!(room.says(3, "`chronik-server cluster remove 3 --replace` frees the id"));
     assert!(room.says(1, "node 3 has another UUID than before"));
-    let left = [1, 2].map(|node| (NodeId(node), folder(NodeId(node), 0)));
+    let left = [1, 2].map(|node| (NodeId(node), directory(NodeId(node), 0)));
     for node in [1, 2] {
         room.nodes.get_mut(&node).unwrap().set_members(left.into());
     }

@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 use wal::NodeId;
 
-use super::{config, folder, guessing, naming, set, to_all, view, wanted, SHORTEST};
+use super::{config, directory, guessing, naming, set, to_all, view, wanted, SHORTEST};
 use crate::founding::{Founding, Mutation, Rules, Stage};
 use crate::{Ballot, Body, Cluster, Config, Effects, Message, PeerSet, Stored};
 
@@ -30,7 +30,7 @@ enum Event {
     Tick,
     /// Ends the process and starts it again with what is on disk.
     Crash,
-    /// The data folder is lost, and the process with it.
+    /// The data directory is lost, and the process with it.
     Wipe,
     /// The node gets this one of its views of the directory.
     View(u8),
@@ -311,7 +311,7 @@ impl Search {
             let other = self.nodes.value(*other);
             let known =
                 other.disk.as_ref().and_then(|disk| disk.known.get(&id(node.index)).copied());
-            other.index != node.index && known == Some(folder(id(node.index), node.life))
+            other.index != node.index && known == Some(directory(id(node.index), node.life))
         };
         let remembering = state.nodes[..count].iter().filter(|other| remembers(other)).count();
         node.disk.is_none() || remembering > count - majority
@@ -458,7 +458,7 @@ impl Search {
         if let Stage::Proposing(proposal) = &machine.stage {
             let lost = |other: &u32| {
                 let other = self.nodes.value(*other);
-                let (id, uuid) = (id(other.index), folder(id(other.index), other.life));
+                let (id, uuid) = (id(other.index), directory(id(other.index), other.life));
                 other.lost_votes && proposal.electorate.get(&id) == Some(&uuid)
             };
             let nodes = &state.nodes[..self.scene.lists.len()];

@@ -14,7 +14,7 @@ use fastrand::Rng;
 use uuid::Uuid;
 use wal::NodeId;
 
-use super::{config, folder, guessing, to_all, wanted};
+use super::{config, directory, guessing, to_all, wanted};
 use crate::founding::{Founding, Mutation, Stage, StartError};
 use crate::{Cluster, Config, Decision, Effects, Gaps, Message, Stored, TICK};
 
@@ -308,7 +308,7 @@ impl World {
         let survivable = |(id, life): (NodeId, u8)| {
             let known =
                 |node: &Node| node.disk.as_ref().and_then(|disk| disk.known.get(&id)).copied();
-            let remembers = |node: &Node| known(node) == Some(folder(id, life));
+            let remembers = |node: &Node| known(node) == Some(directory(id, life));
             let remembering =
                 others().filter(|(other, node)| *other != id.0 as usize - 1 && remembers(node));
             remembering.count() > count - majority
@@ -518,5 +518,5 @@ fn a_list_cannot_change_between_votes() {
     let changed = Founding::start(config(id, &[1, 2, 3, 4], 0, 9), stored.clone());
     assert!(matches!(changed, Err(StartError::OtherList { .. })), "{changed:?}");
     let renamed = Founding::start(config(id + 1, &[1, 2, 3, 4], 0, 9), stored);
-    assert!(matches!(renamed, Err(StartError::OtherFolder)), "{renamed:?}");
+    assert!(matches!(renamed, Err(StartError::OtherDirectory)), "{renamed:?}");
 }

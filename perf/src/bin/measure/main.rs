@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn folder(name: &'static str, help: &'static str) -> Arg {
+fn directory(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name("PATH").value_parser(value_parser!(PathBuf)).help(help)
 }
 
@@ -98,12 +98,15 @@ fn command() -> Command {
     let names = Subject::ALL.map(Subject::name).join(", ");
     let subjects = Arg::new("subjects").long("subjects").value_delimiter(',');
     let subjects = subjects.action(ArgAction::Append).help(format!("Only these: {names}"));
-    let page = folder("page", "The manual's page, whose figures the results replace");
+    let page = directory("page", "The manual's page, whose figures the results replace");
     let places = [
-        folder("server", "The broker's binary; default: beside this one"),
-        folder("other-server", "The binary of the subject chronik-other"),
-        folder("kafka-lib", "The folder of Apache Kafka's jars"),
-        folder("work", "Where the data folders are made; default: perf-data beside the binaries"),
+        directory("server", "The broker's binary; default: beside this one"),
+        directory("other-server", "The binary of the subject chronik-other"),
+        directory("kafka-lib", "The folder of Apache Kafka's jars"),
+        directory(
+            "work",
+            "Where the data folders are made; default: perf-data beside the binaries",
+        ),
     ];
     Command::new("measure")
         .about("Measures brokers and writes tables of the results.")
@@ -123,7 +126,7 @@ fn command() -> Command {
                 .arg(subjects)
                 .arg(warm_up_option())
                 .arg(page.clone())
-                .arg(folder("out", "Where results are appended").required(true))
+                .arg(directory("out", "Where results are appended").required(true))
                 .arg(scale_option("1"))
                 .args(places.clone()),
         )
@@ -131,7 +134,7 @@ fn command() -> Command {
         .subcommand(
             Command::new("table")
                 .about("Writes the page and the plots of a folder of results")
-                .arg(folder("out", "The folder").required(true))
+                .arg(directory("out", "The folder").required(true))
                 .arg(page),
         )
         .subcommand(
@@ -158,7 +161,7 @@ fn compare_commands(places: &[Arg]) -> [Command; 2] {
         .arg(binary("A", "The broker binary that is the baseline"))
         .arg(binary("B", "The broker binary that is compared with it"))
         .args([rounds_option("6"), scale_option("0.15"), warm_up_option()])
-        .arg(folder("out", "Where raw results are appended"))
+        .arg(directory("out", "Where raw results are appended"))
         .args(places);
     // With this, perf/run finds out whether it must fetch Kafka's jars.
     [compare, Command::new("uses-kafka").hide(true).arg(row)]

@@ -18,7 +18,7 @@ use crate::runs::cluster::{Cluster, NODES};
 use crate::runs::lab::{number, run, Turn};
 use crate::runs::metrics;
 use crate::runs::record::Figures;
-use crate::runs::store::{Access, Behaviour, Folder, StandIn};
+use crate::runs::store::{Access, Behaviour, Directory, StandIn};
 use crate::runs::subject::{Brokers, Running};
 use crate::single::{now_ms, produce_until_acknowledged};
 
@@ -72,7 +72,7 @@ const LIMIT: Duration = Duration::from_secs(180);
 
 /// A minute of steady load. Then each node is killed once, so the one that writes the points is among them.
 pub(crate) fn age(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let bucket = Folder::new(turn.tools)?;
+    let bucket = Directory::new(turn.tools)?;
     let mut cluster = Cluster::settled(turn, &bucket.access(turn.tools).flags())?;
     let (addresses, partitions) = (cluster.addresses(), turn.scaled(1_000) as usize);
     let load = Options {
@@ -114,7 +114,7 @@ pub(crate) fn age(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-fn steady(cluster: &Cluster, bucket: &Folder, load: &Options) -> Result<Figures, PerfError> {
+fn steady(cluster: &Cluster, bucket: &Directory, load: &Options) -> Result<Figures, PerfError> {
     let counters = || -> Result<[f64; 5], PerfError> {
         let sum = |name| -> Result<f64, PerfError> {
             cluster.addresses().iter().map(|node| metrics::sum(node, name)).sum()
@@ -231,10 +231,10 @@ pub(crate) fn produce(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut figures = Figures::new();
     for kind in ["off", "folder", "s3", "outage"] {
         let forgetful = Behaviour { forgets_records: true, ..Behaviour::default() };
-        let (folder, store) = (Folder::new(turn.tools)?, StandIn::start(forgetful)?);
+        let (directory, store) = (Directory::new(turn.tools)?, StandIn::start(forgetful)?);
         let access = match kind {
             "off" => Access::none(turn.tools),
-            "folder" => folder.access(turn.tools),
+            "folder" => directory.access(turn.tools),
             _ => store.access(turn.tools),
         };
         let broker = Running::settled(turn.subject, &access.tools, &access.flags())?;
@@ -251,7 +251,7 @@ pub(crate) fn produce(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
         figures.insert(format!("{kind}_mb_s"), produced(&full, "mb_per_s")?);
         let age_s = metrics::sum(&address, "chronik_backup_age_seconds")?;
         figures.insert(format!("{kind}_age_s"), age_s);
-        drop((broker, folder));
+        drop((broker, directory));
         rustix::fs::sync();
     }
     Ok(figures)
@@ -259,7 +259,7 @@ pub(crate) fn produce(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 /// The slow partitions go through packs, and reach the size of a remote segment about every 20 seconds.
 pub(crate) fn uploads(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let bucket = Folder::new(turn.tools)?;
+    let bucket = Directory::new(turn.tools)?;
     let broker = Running::settled(turn.subject, turn.tools, &bucket.access(turn.tools).flags())?;
     let (address, mut figures) = (broker.address(), Figures::new());
     for (topic, rate, seconds) in [("busy", "7400", 30.0), ("slow", "1230", 120.0)] {
@@ -277,9 +277,10 @@ pub(crate) fn uploads(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 pub(crate) fn restore(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let (folder, store) = (Folder::new(turn.tools)?, StandIn::start(DISTANT)?);
+    let (directory, store) = (Directory::new(turn.tools)?, StandIn::start(DISTANT)?);
     let mut figures = Figures::new();
-    for (kind, access) in [("folder", folder.access(turn.tools)), ("s3", store.access(turn.tools))]
+    for (kind, access) in
+        [("folder", directory.access(turn.tools)), ("s3", store.access(turn.tools))]
     {
         let (records, seconds, cpu) = restore_from(turn, &access)?;
         figures.insert("gb".to_owned(), records as f64 / f64::from(1 << 20));

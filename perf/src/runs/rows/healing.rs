@@ -52,7 +52,7 @@ pub(crate) fn moves(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     })
 }
 
-/// Node 3 starts with an empty folder as soon as it is killed, and nobody gives an order.
+/// Node 3 starts with an empty directory as soon as it is killed, and nobody gives an order.
 pub(crate) fn refill_empty(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut cluster = Cluster::settled(turn, &[])?;
     let partitions = turn.scaled(2_000) as usize;

@@ -53,7 +53,7 @@ pub(crate) struct Load {
     pub processes: u64,
     /// The length of its transactions, if it has any.
     pub transaction_ms: Option<u64>,
-    /// A file in the work folder with more properties, among them the address of the broker.
+    /// A file in the work directory with more properties, among them the address of the broker.
     pub config_file: Option<&'static str>,
 }
 

@@ -143,7 +143,7 @@ pub(crate) fn cold(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
                 --partition-max-bytes 8388608 --duration 600";
     let read: Vec<&str> = read.split_whitespace().collect();
     drop_caches()?;
-    let disk_mb_s = sequential_mb_s(broker.folder())?;
+    let disk_mb_s = sequential_mb_s(broker.directory())?;
     drop_caches()?;
     let report = turn.loadgen(&broker.address(), &read)?;
     let mut figures = Figures::from([
@@ -253,12 +253,12 @@ fn drop_caches() -> Result<(), PerfError> {
     fs::write(FILE, "3").map_err(PerfError::io(format!("{FILE} (this row needs root)")))
 }
 
-/// How fast the large files of a folder can be read one after the other, up to 4 GB of them.
-fn sequential_mb_s(folder: &Path) -> Result<f64, PerfError> {
+/// How fast the large files of a directory can be read one after the other, up to 4 GB of them.
+fn sequential_mb_s(directory: &Path) -> Result<f64, PerfError> {
     const LARGE_BYTES: u64 = 16 << 20;
     const ENOUGH_BYTES: u64 = 4 << 30;
     let mut files = Vec::new();
-    large_files(folder, LARGE_BYTES, &mut files)?;
+    large_files(directory, LARGE_BYTES, &mut files)?;
     let mut buffer = vec![0; 4 << 20];
     let mut total = 0;
     let begin = Instant::now();
@@ -277,12 +277,12 @@ fn sequential_mb_s(folder: &Path) -> Result<f64, PerfError> {
 
 /// Files of segments; not the write-ahead log, whose blocks may never have been written to.
 fn large_files(
-    folder: &Path,
+    directory: &Path,
     bytes: u64,
     found: &mut Vec<std::path::PathBuf>,
 ) -> Result<(), PerfError> {
-    let fault = |error| PerfError::Io { what: folder.display().to_string(), error };
-    for entry in fs::read_dir(folder).map_err(fault)? {
+    let fault = |error| PerfError::Io { what: directory.display().to_string(), error };
+    for entry in fs::read_dir(directory).map_err(fault)? {
         let entry = entry.map_err(fault)?;
         let kind = entry.file_type().map_err(fault)?;
         if kind.is_dir() && entry.file_name() != "wal" {

@@ -1,6 +1,6 @@
 //! What a message proves about this replica or its sender, before raft-rs sees it.
 //!
-//! Raft assumes that no replica forgets what it has acknowledged. A data folder that was restored from a copy has.
+//! Raft assumes that no replica forgets what it has acknowledged. A data directory that was restored from a copy has.
 //! The replica that finds this out is fenced.
 
 use bytes::Bytes;

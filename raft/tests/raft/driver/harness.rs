@@ -1,4 +1,4 @@
-//! Drivers over logs and links in memory, for the tests in this folder.
+//! Drivers over logs and links in memory, for the tests in this directory.
 //!
 //! A node is a driver, a journal, an archive and the machine of its group. Its fault model: a frame
 //! becomes durable only when the test says so, in order. A crash loses all frames that are not

@@ -11,8 +11,8 @@ use wal::{Index, ReplicaId};
 
 #[test]
 fn scenarios() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/raft/driver/scenarios");
-    let mut files: Vec<_> = std::fs::read_dir(&folder)
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/raft/driver/scenarios");
+    let mut files: Vec<_> = std::fs::read_dir(&directory)
         .expect("the folder of scenarios")
         .map(|file| file.expect("a file").path())
         .collect();

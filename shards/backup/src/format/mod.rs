@@ -45,7 +45,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub(crate) fn folder(self) -> &'static str {
+    pub(crate) fn directory(self) -> &'static str {
         ["segments", "packs", "manifests", "metadata", "points"][self as usize]
     }
 
@@ -104,13 +104,13 @@ pub struct Reference {
 }
 
 impl Reference {
-    /// Its name in the folder of its kind.
+    /// Its name in the directory of its kind.
     fn name(&self) -> String {
         format!("{:020}-{:032x}", self.born, u128::from_be_bytes(self.id))
     }
 
     pub(crate) fn key(&self) -> String {
-        format!("{}/{}", self.kind.folder(), self.name())
+        format!("{}/{}", self.kind.directory(), self.name())
     }
 
     /// The birth and the id in a name; `None` for a name that is not ours.

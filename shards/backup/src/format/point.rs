@@ -61,7 +61,7 @@ pub struct Summary {
 
 impl Summary {
     pub fn key(number: u64) -> String {
-        format!("{}/{number:020}", Kind::Point.folder())
+        format!("{}/{number:020}", Kind::Point.directory())
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -242,8 +242,8 @@ fn keys_are_pinned() {
     let id = std::array::from_fn(|at| at as u8);
     let name = "00000000000000000007-000102030405060708090a0b0c0d0e0f";
     let kinds = [Kind::Segment, Kind::Pack, Kind::Manifest, Kind::Metadata];
-    for (kind, folder) in kinds.into_iter().zip(["segments", "packs", "manifests", "metadata"]) {
-        assert_eq!(Reference { id, ..reference(kind, 7) }.key(), format!("{folder}/{name}"));
+    for (kind, directory) in kinds.into_iter().zip(["segments", "packs", "manifests", "metadata"]) {
+        assert_eq!(Reference { id, ..reference(kind, 7) }.key(), format!("{directory}/{name}"));
     }
     assert_eq!(Reference::parse_name(name), Some((7, id)));
     for other in ["", "7-00", &name[1..], &format!("{name}0"), &name.replace('f', "g")] {

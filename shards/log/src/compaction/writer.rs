@@ -147,7 +147,7 @@ impl SegmentWriter<'_> {
         };
         let dir = log.context.files.dir(&log.identity).await?;
         dir.replace(&self.name(FileKind::Index), &index).await?;
-        // This syncs the folder with all three names.
+        // This syncs the directory with all three names.
         dir.replace(&self.name(FileKind::Map), &map.encode(&log.identity)).await?;
         Ok(ClosedSegment { base_offset, next_offset, length, facts, known: true })
     }

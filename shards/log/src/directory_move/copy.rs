@@ -1,4 +1,4 @@
-//! Copies the files of a replica into its future folder, and reads every copied byte back.
+//! Copies the files of a replica into its future directory, and reads every copied byte back.
 //!
 //! Closed segments and the sealed blocks of the active one never change, so they are copied while the
 //! replica runs, within the operator's limit. The rest is copied at full speed while it waits.

@@ -1,7 +1,7 @@
 //! Moves a replica to another data directory of its node while it serves (KIP-113).
 //!
-//! The files are copied into a *future* folder (`copy`), first the parts that no longer change. For
-//! the rest, all writers and readers of the files wait. Then renames make the future folder the
+//! The files are copied into a *future* directory (`copy`), first the parts that no longer change. For
+//! the rest, all writers and readers of the files wait. Then renames make the future directory the
 //! partition's (`store/switch`). Compaction pauses for the whole move. Belongs to one shard, whose caller
 //! runs one move at a time.
 
@@ -52,7 +52,7 @@ impl PartitionLog {
         let Some(DirectoryMove { disk, .. }) = self.pending_move() else { return Ok(false) };
         let moved = self.move_to(disk, limits).await;
         if inner.context.closing.get() {
-            // The next start finds the future folder.
+            // The next start finds the future directory.
             return Ok(false);
         }
         // Otherwise another target was requested, or the log that replaces this one continues.
@@ -76,7 +76,7 @@ impl PartitionLog {
         let (context, identity) = (&self.inner.context, self.identity());
         self.remove_leftovers().await.map_err(io::Error::other)?;
         let source = {
-            // The replica's removal takes this too, so no folder is made after it.
+            // The replica's removal takes this too, so no directory is made after it.
             let _turn = self.inner.files_turn.acquire(1).await;
             self.check_wanted(disk)?;
             context.files.make_dir(identity).await?
@@ -97,7 +97,7 @@ impl PartitionLog {
         Err(io::Error::other("its directory stays busy, or has the files of another replica"))
     }
 
-    /// Copies the rest and switches, unless the partition's folder is busy.
+    /// Copies the rest and switches, unless the partition's directory is busy.
     async fn try_switch(&self, disk: usize, copier: &mut Copier<'_>) -> io::Result<bool> {
         let (inner, context) = (&*self.inner, &self.inner.context);
         let _no_successor = inner.succession.acquire(1).await;
@@ -112,18 +112,18 @@ impl PartitionLog {
         let Ok(_alone) = context.shard.timeout(QUIESCE_TIMEOUT, quiesce).await else {
             return Ok(false);
         };
-        let _folders = context.files.folder_locks.acquire(&[*self.identity()]).await;
+        let _directories = context.files.directory_locks.acquire(&[*self.identity()]).await;
         self.check_wanted(disk)?;
         let identity = self.identity();
         let home = context.files.disks.find(identity).await?.ok_or(io::ErrorKind::NotFound)?;
-        if home.partition.list().await?.iter().any(|it| it.name != identity.replica_folder()) {
+        if home.partition.list().await?.iter().any(|it| it.name != identity.replica_directory()) {
             return Ok(false);
         }
         inner.can_link.set(true);
         copier.copy_rest().await?;
         self.check_wanted(disk)?;
         match context.files.disks.switch(identity, &home).await? {
-            Ok(folder) => context.files.relocate(identity, folder),
+            Ok(directory) => context.files.relocate(identity, directory),
             Err(error) => {
                 // The files may be in either place. The process ends, and its next start finds them.
                 inner.removed.set(true);

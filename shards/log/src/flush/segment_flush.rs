@@ -104,7 +104,7 @@ pub enum FlushError {
     /// A committed batch can no longer be read back from the WAL.
     #[error("partition {partition} of topic {topic}: {what}")]
     Lost {
-        /// Folder name of the topic.
+        /// Directory name of the topic.
         topic: String,
         /// Number of the partition.
         partition: i32,
@@ -311,7 +311,7 @@ impl Flusher {
         let shard = &self.context.shard;
         let partitions: Vec<_> =
             partitions.iter().filter(|it| !it.removed.get()).cloned().collect();
-        self.make_folders(&partitions).await?;
+        self.make_directories(&partitions).await?;
         let written = side_by_side(shard, width, partitions, |partition| async move {
             let outcome = write_partition(&partition).await;
             (partition, outcome)
@@ -413,12 +413,12 @@ impl Flusher {
         }
     }
 
-    /// The folders of replicas that write for the first time, all at once.
-    async fn make_folders(&self, partitions: &[Rc<PartitionInner>]) -> Result<(), FlushError> {
+    /// The directories of replicas that write for the first time, all at once.
+    async fn make_directories(&self, partitions: &[Rc<PartitionInner>]) -> Result<(), FlushError> {
         let writing = partitions.iter().filter(|p| p.state.borrow().writable_bytes() > 0);
         let identities: Vec<_> = writing.map(|partition| partition.identity).collect();
         match self.context.files.make_dirs(&identities).await {
-            // Each partition without a folder tries again and reports the error.
+            // Each partition without a directory tries again and reports the error.
             Err(error) if is_full(&error) || lacks_files(&error) => Ok(()),
             made => Ok(made?),
         }

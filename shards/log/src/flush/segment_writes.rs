@@ -412,7 +412,7 @@ async fn read_back(
 
 fn lost(partition: &PartitionInner, batch: &CommittedBatch, what: String) -> FlushError {
     FlushError::Lost {
-        topic: partition.identity.topic_folder(),
+        topic: partition.identity.topic_directory(),
         partition: partition.identity.partition,
         what: format!("entry {} cannot be read from the WAL: {what}", batch.index.0),
     }
@@ -476,7 +476,7 @@ pub(super) async fn sync_partition(
         dir.sync().await?;
     }
     for (base_offset, map) in &written.maps {
-        // The replacement syncs the folder, including earlier names.
+        // The replacement syncs the directory, including earlier names.
         let dir = partition.context.files.dir(&partition.identity).await?;
         let name = file_name(*base_offset, FileKind::Map);
         dir.replace(&name, &map.encode(&partition.identity)).await?;

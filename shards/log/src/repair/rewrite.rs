@@ -1,7 +1,7 @@
 //! Makes a segment whole again, as a closed one: what can be read of it, and placeholders for the rest.
 //!
 //! The new file is complete and durable before it takes the name of the old one, which has a second
-//! name in another folder by then. So a crash at any moment leaves a segment with every batch that
+//! name in another directory by then. So a crash at any moment leaves a segment with every batch that
 //! could be read, and the repair can begin anew. The `.map` follows the segment: one that still speaks
 //! of the old file is found by the next repair.
 

@@ -1,6 +1,6 @@
-//! The folders `topics` of a node's data folders, and which of them has a partition.
+//! The directories `topics` of a node's data directories, and which of them has a partition.
 //!
-//! Nothing records that: a partition is where its folder is found. So an operator can move the folder
+//! Nothing records that: a partition is where its directory is found. So an operator can move the directory
 //! to another disk while the broker is stopped. New partitions get one of the disks that have
 //! enough free space. Belongs to one shard.
 
@@ -11,16 +11,16 @@ use std::path::Path;
 
 use rt::{Dir, Shard};
 
-use crate::store::files::{existing, subdir, Folder};
+use crate::store::files::{existing, subdir, Directory};
 use crate::store::placement::Placement;
 use crate::types::PartitionIdentity;
 
 pub(crate) struct Disks {
     shard: Shard,
-    /// The folder `topics` of each data folder.
+    /// The directory `topics` of each data directory.
     pub roots: Vec<Dir>,
-    /// The folders of topics that are known to exist, by topic and disk.
-    topics: RefCell<BTreeMap<([u8; 16], usize), Folder>>,
+    /// The directories of topics that are known to exist, by topic and disk.
+    topics: RefCell<BTreeMap<([u8; 16], usize), Directory>>,
     pub placement: Placement,
     /// The replicas that get the first disk.
     pub pinned: RefCell<BTreeSet<wal::Owner>>,
@@ -30,7 +30,7 @@ pub(crate) struct Disks {
     pub moved: RefCell<BTreeSet<([u8; 16], i32)>>,
 }
 
-/// The folder of all replicas of a partition.
+/// The directory of all replicas of a partition.
 pub(crate) struct Home {
     pub disk: usize,
     pub topic: Dir,
@@ -78,7 +78,7 @@ impl Disks {
         self.shard.pending_io().is_silent_below(self.roots[disk].path())
     }
 
-    /// The partition's folder, if it has one. An error if two disks have folders of this replica.
+    /// The partition's directory, if it has one. An error if two disks have directories of this replica.
     pub(crate) async fn find(&self, identity: &PartitionIdentity) -> io::Result<Option<Home>> {
         if self.count() > 1 {
             self.promote(identity, false).await?;
@@ -86,18 +86,18 @@ impl Disks {
         let mut found = Vec::new();
         for disk in 0..self.roots.len() {
             let Some(topic) = existing(self.topic(identity, disk).await)? else { continue };
-            let partition = existing(topic.open_subdir(&identity.partition_folder()).await)?;
+            let partition = existing(topic.open_subdir(&identity.partition_directory()).await)?;
             found.extend(partition.map(|partition| Home { disk, topic, partition }));
         }
         if found.len() <= 1 {
             return Ok(found.pop());
         }
-        // A crash can bring back the folder of an earlier replica.
+        // A crash can bring back the directory of an earlier replica.
         let mut own = Vec::new();
         for (place, home) in found.iter().enumerate() {
-            let folders = existing(home.partition.list().await)?.unwrap_or_default();
+            let directories = existing(home.partition.list().await)?.unwrap_or_default();
             own.extend(
-                folders
+                directories
                     .iter()
                     .any(|it| identity.generation_of(&it.name).is_some())
                     .then_some(place),
@@ -136,16 +136,16 @@ impl Disks {
     }
 
     pub(crate) async fn topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
-        if let Some(folder) = self.topics.borrow().get(&(identity.topic, disk)) {
-            return Ok(folder.dir.clone());
+        if let Some(directory) = self.topics.borrow().get(&(identity.topic, disk)) {
+            return Ok(directory.dir.clone());
         }
-        let dir = self.roots[disk].open_subdir(&identity.topic_folder()).await?;
-        let found = Folder { dir: dir.clone(), named: false };
+        let dir = self.roots[disk].open_subdir(&identity.topic_directory()).await?;
+        let found = Directory { dir: dir.clone(), named: false };
         self.topics.borrow_mut().entry((identity.topic, disk)).or_insert(found);
         Ok(dir)
     }
 
-    /// The partition's folder, made if there is none. The name of its topic's folder is durable, but not its own.
+    /// The partition's directory, made if there is none. The name of its topic's directory is durable, but not its own.
     pub(crate) async fn make(&self, identity: &PartitionIdentity) -> io::Result<Home> {
         let disk = match self.roots.len() {
             1 => 0,
@@ -156,7 +156,7 @@ impl Disks {
             },
         };
         let topic = self.make_topic(identity, disk).await?;
-        let partition = subdir(&topic, &identity.partition_folder()).await?;
+        let partition = subdir(&topic, &identity.partition_directory()).await?;
         Ok(Home { disk, topic, partition })
     }
 
@@ -181,13 +181,13 @@ impl Disks {
         disk: usize,
     ) -> io::Result<Dir> {
         let known = self.topics.borrow().get(&(identity.topic, disk)).cloned();
-        if let Some(folder) = known.filter(|folder| folder.named) {
-            return Ok(folder.dir);
+        if let Some(directory) = known.filter(|directory| directory.named) {
+            return Ok(directory.dir);
         }
-        let dir = subdir(&self.roots[disk], &identity.topic_folder()).await?;
+        let dir = subdir(&self.roots[disk], &identity.topic_directory()).await?;
         self.roots[disk].sync().await?;
-        let folder = Folder { dir: dir.clone(), named: true };
-        self.topics.borrow_mut().insert((identity.topic, disk), folder);
+        let directory = Directory { dir: dir.clone(), named: true };
+        self.topics.borrow_mut().insert((identity.topic, disk), directory);
         Ok(dir)
     }
 

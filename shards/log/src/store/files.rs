@@ -1,8 +1,8 @@
-//! The folders and files of a shard's replicas: names, the folders that are known, and the bounded
+//! The directories and files of a shard's replicas: names, the directories that are known, and the bounded
 //! sets of open segment files and of indexes in memory. Only what is in nobody's hands is let go of.
 //!
-//! Belongs to one shard. It manages names and handles, not the contents of files. A folder is only
-//! a path, without a file descriptor, so all folders are kept.
+//! Belongs to one shard. It manages names and handles, not the contents of files. A directory is only
+//! a path, without a file descriptor, so all directories are kept.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +16,8 @@ use wal::{Owner, ReplicaId};
 
 use super::cache::Cache;
 use super::debt::Ledger;
+use super::directory_locks::DirectoryLocks;
 use super::disks::{Disks, Home};
-use super::folder_locks::FolderLocks;
 use super::holes::Holes;
 use super::reader::{ReadLimits, SegmentReader};
 use super::reclaim::Reclaim;
@@ -25,10 +25,10 @@ use super::slabs::CacheBudget;
 use super::spans::Usage;
 use crate::types::{DirectoryMove, Offset, PartitionIdentity};
 
-/// The number of new folders that are synced concurrently.
+/// The number of new directories that are synced concurrently.
 const SYNCS_AT_ONCE: usize = 4;
 
-/// The kinds of files in a partition's folder.
+/// The kinds of files in a partition's directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileKind {
     /// `.log`: the batches.
@@ -77,51 +77,51 @@ pub(crate) fn parse_state_name(name: &str) -> Option<u64> {
     (state_name(number) == name).then_some(number)
 }
 
-/// Names the folder of one replica of the shard.
+/// Names the directory of one replica of the shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct FolderKey {
+pub(super) struct DirectoryKey {
     topic: [u8; 16],
     partition: i32,
     replica: ReplicaId,
     generation: u32,
 }
 
-impl FolderKey {
+impl DirectoryKey {
     pub(crate) fn new(identity: &PartitionIdentity) -> Self {
         let PartitionIdentity { topic, partition, owner, generation } = *identity;
-        FolderKey { topic, partition, replica: owner.replica, generation }
+        DirectoryKey { topic, partition, replica: owner.replica, generation }
     }
 
-    /// All folders of the replica.
-    fn range(identity: &PartitionIdentity) -> RangeInclusive<FolderKey> {
-        let key = FolderKey::new(identity);
-        FolderKey { generation: 0, ..key }..=FolderKey { generation: u32::MAX, ..key }
+    /// All directories of the replica.
+    fn range(identity: &PartitionIdentity) -> RangeInclusive<DirectoryKey> {
+        let key = DirectoryKey::new(identity);
+        DirectoryKey { generation: 0, ..key }..=DirectoryKey { generation: u32::MAX, ..key }
     }
 
-    /// Its folders of earlier generations.
-    fn older(identity: &PartitionIdentity) -> RangeInclusive<FolderKey> {
-        let key = FolderKey::new(identity);
+    /// Its directories of earlier generations.
+    fn older(identity: &PartitionIdentity) -> RangeInclusive<DirectoryKey> {
+        let key = DirectoryKey::new(identity);
         let generation = key.generation.checked_sub(1).expect("the first generation is the oldest");
-        FolderKey { generation: 0, ..key }..=FolderKey { generation, ..key }
+        DirectoryKey { generation: 0, ..key }..=DirectoryKey { generation, ..key }
     }
 }
 
 /// Names one file in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FileKey {
-    folder: FolderKey,
+    directory: DirectoryKey,
     base: i64,
 }
 
 impl FileKey {
     pub(crate) fn new(identity: &PartitionIdentity, base: Offset) -> Self {
-        FileKey { folder: FolderKey::new(identity), base: base.0 }
+        FileKey { directory: DirectoryKey::new(identity), base: base.0 }
     }
 
-    /// All files in these folders.
-    pub(crate) fn range(folders: &RangeInclusive<FolderKey>) -> RangeInclusive<FileKey> {
-        FileKey { folder: *folders.start(), base: i64::MIN }..=FileKey {
-            folder: *folders.end(),
+    /// All files in these directories.
+    pub(crate) fn range(directories: &RangeInclusive<DirectoryKey>) -> RangeInclusive<FileKey> {
+        FileKey { directory: *directories.start(), base: i64::MIN }..=FileKey {
+            directory: *directories.end(),
             base: i64::MAX,
         }
     }
@@ -176,20 +176,20 @@ impl<T: Clone> Recent<T> {
         }
     }
 
-    fn remove_folders(&mut self, folders: &RangeInclusive<FolderKey>) {
+    fn remove_directories(&mut self, directories: &RangeInclusive<DirectoryKey>) {
         let keys: Vec<_> =
-            self.entries.range(FileKey::range(folders)).map(|(key, _)| *key).collect();
+            self.entries.range(FileKey::range(directories)).map(|(key, _)| *key).collect();
         for key in keys {
             self.remove(key);
         }
     }
 }
 
-/// An existing folder.
+/// An existing directory.
 #[derive(Clone)]
-pub(crate) struct Folder {
+pub(crate) struct Directory {
     pub dir: Dir,
-    /// Its name is durable, because this process has synced the parent folder.
+    /// Its name is durable, because this process has synced the parent directory.
     pub named: bool,
 }
 
@@ -203,14 +203,14 @@ pub(crate) struct Files {
     pub ledgers: Vec<Arc<Ledger>>,
     files: RefCell<Recent<File>>,
     indexes: RefCell<Recent<Rc<Mapped>>>,
-    pub(super) folders: RefCell<BTreeMap<FolderKey, Folder>>,
-    /// The folders whose holes are known, and those holes.
-    pub(super) listed: RefCell<BTreeSet<FolderKey>>,
+    pub(super) directories: RefCell<BTreeMap<DirectoryKey, Directory>>,
+    /// The directories whose holes are known, and those holes.
+    pub(super) listed: RefCell<BTreeSet<DirectoryKey>>,
     pub(super) holes: RefCell<BTreeMap<FileKey, Rc<Holes>>>,
     pub usage: Rc<Usage>,
     pub reclaim: Reclaim,
-    /// Held while folders are made or removed.
-    pub folder_locks: FolderLocks,
+    /// Held while directories are made or removed.
+    pub directory_locks: DirectoryLocks,
     /// One removal at a time on each disk, which leaves its threads to other work.
     removals: Vec<Semaphore>,
     /// The requested moves to other data directories.
@@ -235,12 +235,12 @@ impl Files {
             ledgers: Ledger::of_node(shard, disks),
             files: RefCell::new(Recent::new(open_files_max as u64)),
             indexes: RefCell::new(Recent::new(index_bytes_max)),
-            folders: RefCell::default(),
+            directories: RefCell::default(),
             listed: RefCell::default(),
             holes: RefCell::default(),
             usage: Rc::default(),
             reclaim: Reclaim::new(disks),
-            folder_locks: FolderLocks::default(),
+            directory_locks: DirectoryLocks::default(),
             removals: (0..disks).map(|_| Semaphore::new(1)).collect(),
             moves: RefCell::default(),
             opened: Cell::new(0),
@@ -285,38 +285,38 @@ impl Files {
         &self.ledgers[self.disk(identity).unwrap_or(0)]
     }
 
-    /// The replica's folder; `NotFound` if it has none yet.
+    /// The replica's directory; `NotFound` if it has none yet.
     pub(crate) async fn dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
-        let key = FolderKey::new(identity);
-        if let Some(folder) = self.folders.borrow().get(&key) {
-            return Ok(folder.dir.clone());
+        let key = DirectoryKey::new(identity);
+        if let Some(directory) = self.directories.borrow().get(&key) {
+            return Ok(directory.dir.clone());
         }
         let partition = self.partition_dir(identity).await?.ok_or_else(|| {
-            let (topic, partition) = (identity.topic_folder(), identity.partition_folder());
+            let (topic, partition) = (identity.topic_directory(), identity.partition_directory());
             io::Error::new(
                 io::ErrorKind::NotFound,
                 format!("the directory topics/{topic}/{partition} is missing"),
             )
         })?;
-        let dir = partition.open_subdir(&identity.replica_folder()).await?;
-        let found = Folder { dir: dir.clone(), named: false };
-        self.folders.borrow_mut().entry(key).or_insert(found);
+        let dir = partition.open_subdir(&identity.replica_directory()).await?;
+        let found = Directory { dir: dir.clone(), named: false };
+        self.directories.borrow_mut().entry(key).or_insert(found);
         Ok(dir)
     }
 
-    /// The disk of the replica's folder, without any I/O. `None` if no folder is known.
+    /// The disk of the replica's directory, without any I/O. `None` if no directory is known.
     pub(crate) fn disk(&self, identity: &PartitionIdentity) -> Option<usize> {
-        let folders = self.folders.borrow();
-        self.disks.holding(&folders.get(&FolderKey::new(identity))?.dir)
+        let directories = self.directories.borrow();
+        self.disks.holding(&directories.get(&DirectoryKey::new(identity))?.dir)
     }
 
-    /// The replica's folder, made if there is none, its name durable.
+    /// The replica's directory, made if there is none, its name durable.
     pub(crate) async fn make_dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
         self.make_dirs(&[*identity]).await?;
         self.dir(identity).await
     }
 
-    /// Makes the folders that are missing. The names of all are durable then; a folder that is found
+    /// Makes the directories that are missing. The names of all are durable then; a directory that is found
     /// may be that of a process which was killed before it had synced it. All are made before the
     /// first is synced: most file systems name all of them with that one, and the others are quick.
     pub(crate) async fn make_dirs(&self, identities: &[PartitionIdentity]) -> io::Result<()> {
@@ -324,22 +324,24 @@ impl Files {
             self.sync_found(identities).await?;
         }
         let unnamed: Vec<_> = {
-            let folders = self.folders.borrow();
+            let directories = self.directories.borrow();
             let named = |identity: &PartitionIdentity| {
-                folders.get(&FolderKey::new(identity)).is_some_and(|folder| folder.named)
+                directories
+                    .get(&DirectoryKey::new(identity))
+                    .is_some_and(|directory| directory.named)
             };
             identities.iter().filter(|identity| !named(identity)).copied().collect()
         };
         if unnamed.is_empty() {
             return Ok(());
         }
-        let _turn = self.folder_locks.acquire(&unnamed).await;
+        let _turn = self.directory_locks.acquire(&unnamed).await;
         let (mut topics, mut made) = (BTreeMap::new(), Vec::with_capacity(unnamed.len()));
         let mut partitions = Vec::with_capacity(unnamed.len());
         for identity in unnamed {
             let Home { disk, topic, partition } = self.disks.make(&identity).await?;
-            let dir = subdir(&partition, &identity.replica_folder()).await?;
-            made.push((FolderKey::new(&identity), Folder { dir, named: true }));
+            let dir = subdir(&partition, &identity.replica_directory()).await?;
+            made.push((DirectoryKey::new(&identity), Directory { dir, named: true }));
             topics.insert((identity.topic, disk), topic);
             partitions.push(partition);
         }
@@ -349,27 +351,28 @@ impl Files {
                 rt::join_all(parents.iter().map(|parent| parent.sync()).collect::<Vec<_>>()).await;
             synced.into_iter().collect::<io::Result<()>>()?;
         }
-        self.folders.borrow_mut().extend(made);
+        self.directories.borrow_mut().extend(made);
         Ok(())
     }
 
-    /// Makes the names of known folders durable. It takes no lock that a hanging disk could hold.
+    /// Makes the names of known directories durable. It takes no lock that a hanging disk could hold.
     async fn sync_found(&self, identities: &[PartitionIdentity]) -> io::Result<()> {
-        let unnamed =
-            |key| Some((key, self.folders.borrow().get(&key).filter(|it| !it.named)?.dir.clone()));
-        let found = Vec::from_iter(identities.iter().map(FolderKey::new).filter_map(unnamed));
+        let unnamed = |key| {
+            Some((key, self.directories.borrow().get(&key).filter(|it| !it.named)?.dir.clone()))
+        };
+        let found = Vec::from_iter(identities.iter().map(DirectoryKey::new).filter_map(unnamed));
         // Those of the partition, of the topic, and of all topics.
         let parents = found.iter().flat_map(|(_, dir)| dir.path().ancestors().skip(1).take(3));
         for path in BTreeSet::from_iter(parents) {
             existing(async { self.shard.open_dir(path).await?.sync().await }.await)?;
         }
         for (key, _) in found {
-            self.folders.borrow_mut().entry(key).and_modify(|it| it.named = true);
+            self.directories.borrow_mut().entry(key).and_modify(|it| it.named = true);
         }
         Ok(())
     }
 
-    /// The replica's files; none if it has no folder.
+    /// The replica's files; none if it has no directory.
     pub(crate) async fn list(&self, identity: &PartitionIdentity) -> io::Result<Vec<DirEntry>> {
         let Some(dir) = existing(self.dir(identity).await)? else { return Ok(Vec::new()) };
         let entries = dir.list().await?;
@@ -377,56 +380,58 @@ impl Files {
         Ok(entries)
     }
 
-    /// The files in all folders of the replica, whatever their generation.
+    /// The files in all directories of the replica, whatever their generation.
     pub(crate) async fn list_all(&self, identity: &PartitionIdentity) -> io::Result<Vec<DirEntry>> {
-        let Some((partition, folders)) = self.replica_folders(identity).await? else {
+        let Some((partition, directories)) = self.replica_directories(identity).await? else {
             return Ok(Vec::new());
         };
         let mut files = Vec::new();
-        for folder in folders {
-            if identity.generation_of(&folder.name).is_some() {
-                files.extend(partition.open_subdir(&folder.name).await?.list().await?);
+        for directory in directories {
+            if identity.generation_of(&directory.name).is_some() {
+                files.extend(partition.open_subdir(&directory.name).await?.list().await?);
             }
         }
         Ok(files)
     }
 
-    /// The folder of all replicas of the partition, if there is one.
+    /// The directory of all replicas of the partition, if there is one.
     async fn partition_dir(&self, identity: &PartitionIdentity) -> io::Result<Option<Dir>> {
         Ok(self.disks.find(identity).await?.map(|home| home.partition))
     }
 
-    /// That folder and its entries. Until a replica has its own folder in it, the removal of the replica's
+    /// That directory and its entries. Until a replica has its own directory in it, the removal of the replica's
     /// predecessor can delete it at any moment.
-    async fn replica_folders(
+    async fn replica_directories(
         &self,
         identity: &PartitionIdentity,
     ) -> io::Result<Option<(Dir, Vec<DirEntry>)>> {
         let Some(partition) = self.partition_dir(identity).await? else { return Ok(None) };
-        Ok(existing(partition.list().await)?.map(|folders| (partition, folders)))
+        Ok(existing(partition.list().await)?.map(|directories| (partition, directories)))
     }
 
-    /// The highest generation of which the replica has a folder.
+    /// The highest generation of which the replica has a directory.
     pub(crate) async fn newest_generation(
         &self,
         identity: &PartitionIdentity,
     ) -> io::Result<Option<u32>> {
-        let Some((_, folders)) = self.replica_folders(identity).await? else { return Ok(None) };
-        Ok(folders.iter().filter_map(|folder| identity.generation_of(&folder.name)).max())
+        let Some((_, directories)) = self.replica_directories(identity).await? else {
+            return Ok(None);
+        };
+        Ok(directories.iter().filter_map(|directory| identity.generation_of(&directory.name)).max())
     }
 
-    /// Removes the replica's folders of earlier generations.
+    /// Removes the replica's directories of earlier generations.
     pub(crate) async fn remove_older(&self, identity: &PartitionIdentity) -> io::Result<()> {
-        let _turn = self.folder_locks.acquire(&[*identity]).await;
-        self.forget(&FolderKey::older(identity));
+        let _turn = self.directory_locks.acquire(&[*identity]).await;
+        self.forget(&DirectoryKey::older(identity));
         let Some(partition) = self.partition_dir(identity).await? else { return Ok(()) };
-        for folder in partition.list().await? {
-            let generation = identity.generation_of(&folder.name);
+        for directory in partition.list().await? {
+            let generation = identity.generation_of(&directory.name);
             if generation.is_some_and(|generation| generation < identity.generation) {
-                partition.remove_subdir_all(&folder.name).await?;
+                partition.remove_subdir_all(&directory.name).await?;
             }
         }
-        self.forget(&FolderKey::older(identity));
+        self.forget(&DirectoryKey::older(identity));
         partition.sync().await
     }
 
@@ -460,15 +465,18 @@ impl Files {
         let name = file_name(base, FileKind::Segment);
         let file = dir.open_file(&name, FileOptions::READ_WRITE_DIRECT).await?;
         // The replica may have moved meanwhile. Then a writer must not get this handle.
-        let folders = self.folders.borrow();
-        let is_current = folders.get(&key.folder).is_some_and(|it| it.dir.path() == dir.path());
+        let directories = self.directories.borrow();
+        let is_current =
+            directories.get(&key.directory).is_some_and(|it| it.dir.path() == dir.path());
         Ok(if is_current { self.keep(key, file) } else { file })
     }
 
-    /// The replica's files are now in this folder, whose name is durable.
+    /// The replica's files are now in this directory, whose name is durable.
     pub(crate) fn relocate(&self, identity: &PartitionIdentity, dir: Dir) {
-        self.forget(&FolderKey::range(identity));
-        self.folders.borrow_mut().insert(FolderKey::new(identity), Folder { dir, named: true });
+        self.forget(&DirectoryKey::range(identity));
+        self.directories
+            .borrow_mut()
+            .insert(DirectoryKey::new(identity), Directory { dir, named: true });
     }
 
     /// Creates a segment file. A file of that name that remains after a crash is reused, since
@@ -541,20 +549,20 @@ impl Files {
     pub(super) fn cache_key(&self, identity: &PartitionIdentity, base: Offset) -> FileKey {
         let mut key = FileKey::new(identity, base);
         if self.shard.is_mutated(Mutation::CacheIgnoresGeneration) {
-            key.folder.generation = 0;
+            key.directory.generation = 0;
         }
         if self.shard.is_mutated(Mutation::CacheIgnoresTopic) {
-            key.folder.topic = [0; 16];
+            key.directory.topic = [0; 16];
         }
         key
     }
 
-    /// Removes the folder of a generation that no checkpoint names.
+    /// Removes the directory of a generation that no checkpoint names.
     pub(crate) async fn remove_generation(&self, identity: &PartitionIdentity) -> io::Result<()> {
-        let _turn = self.folder_locks.acquire(&[*identity]).await;
-        self.forget(&(FolderKey::new(identity)..=FolderKey::new(identity)));
+        let _turn = self.directory_locks.acquire(&[*identity]).await;
+        self.forget(&(DirectoryKey::new(identity)..=DirectoryKey::new(identity)));
         let Some(partition) = self.partition_dir(identity).await? else { return Ok(()) };
-        existing(partition.remove_subdir_all(&identity.replica_folder()).await).map(drop)
+        existing(partition.remove_subdir_all(&identity.replica_directory()).await).map(drop)
     }
 
     /// Removes the files of a segment. Missing files are no error.
@@ -565,7 +573,7 @@ impl Files {
     ) -> io::Result<()> {
         self.remove_holes(identity, base).await?;
         self.forget_segment(identity, base);
-        // The disk may have been full when the folder was to be made.
+        // The disk may have been full when the directory was to be made.
         let Some(dir) = existing(self.dir(identity).await)? else { return Ok(()) };
         for kind in FileKind::ALL {
             self.unlink(&dir, &file_name(base, kind)).await?;
@@ -582,11 +590,11 @@ impl Files {
         existing(self.dir(identity).await?.unlink(&state_name(number)).await).map(|_| ())
     }
 
-    /// Removes all folders of the replica, and the partition's if no other replica has one in it:
+    /// Removes all directories of the replica, and the partition's if no other replica has one in it:
     /// one that returns to this node may be there before its predecessor is gone.
     pub(crate) async fn remove_replica(&self, identity: &PartitionIdentity) -> io::Result<()> {
-        let _turn = self.folder_locks.acquire(&[*identity]).await;
-        self.forget(&FolderKey::range(identity));
+        let _turn = self.directory_locks.acquire(&[*identity]).await;
+        self.forget(&DirectoryKey::range(identity));
         self.moves.borrow_mut().remove(&identity.owner);
         self.disks.placement.forget((identity.topic, identity.partition));
         self.disks.remove_move_leftovers(identity).await?;
@@ -594,48 +602,48 @@ impl Files {
         self.forget_topic(identity);
         let Some(Home { disk, topic, partition }) = home? else { return Ok(()) };
         let _alone = self.removals[disk].acquire(1).await;
-        let folders = partition.list().await?.into_iter();
+        let directories = partition.list().await?.into_iter();
         let (own, others): (Vec<_>, Vec<_>) =
-            folders.partition(|folder| identity.generation_of(&folder.name).is_some());
-        for folder in own {
-            partition.remove_subdir_all(&folder.name).await?;
+            directories.partition(|directory| identity.generation_of(&directory.name).is_some());
+        for directory in own {
+            partition.remove_subdir_all(&directory.name).await?;
         }
         // A reader may have opened its files again meanwhile.
-        self.forget(&FolderKey::range(identity));
+        self.forget(&DirectoryKey::range(identity));
         if !others.is_empty() {
             return partition.sync().await;
         }
-        topic.remove_subdir_all(&identity.partition_folder()).await?;
+        topic.remove_subdir_all(&identity.partition_directory()).await?;
         topic.sync().await
     }
 
     pub(super) fn forget_replica(&self, identity: &PartitionIdentity) {
-        self.forget(&FolderKey::range(identity));
+        self.forget(&DirectoryKey::range(identity));
     }
 
-    /// Lets go of folders and of all that is in them.
-    fn forget(&self, removed: &RangeInclusive<FolderKey>) {
-        self.files.borrow_mut().remove_folders(removed);
-        self.indexes.borrow_mut().remove_folders(removed);
+    /// Lets go of directories and of all that is in them.
+    fn forget(&self, removed: &RangeInclusive<DirectoryKey>) {
+        self.files.borrow_mut().remove_directories(removed);
+        self.indexes.borrow_mut().remove_directories(removed);
         self.cache.forget(FileKey::range(removed));
-        self.holes.borrow_mut().retain(|key, _| !removed.contains(&key.folder));
+        self.holes.borrow_mut().retain(|key, _| !removed.contains(&key.directory));
         let mut listed = self.listed.borrow_mut();
         while let Some(key) = listed.range(removed.clone()).next().copied() {
             listed.remove(&key);
         }
-        let mut folders = self.folders.borrow_mut();
-        let known: Vec<_> = folders.range(removed.clone()).map(|(key, _)| *key).collect();
+        let mut directories = self.directories.borrow_mut();
+        let known: Vec<_> = directories.range(removed.clone()).map(|(key, _)| *key).collect();
         for key in known {
-            folders.remove(&key);
+            directories.remove(&key);
         }
     }
 
-    /// Lets go of the topic's folder if no folder in it is known any more.
+    /// Lets go of the topic's directory if no directory in it is known any more.
     fn forget_topic(&self, identity: &PartitionIdentity) {
-        let folders = self.folders.borrow();
+        let directories = self.directories.borrow();
         let (topic, partition) = (identity.topic, i32::MIN);
-        let first = FolderKey { topic, partition, replica: ReplicaId(0), generation: 0 };
-        if folders.range(first..).next().is_none_or(|(key, _)| key.topic != topic) {
+        let first = DirectoryKey { topic, partition, replica: ReplicaId(0), generation: 0 };
+        if directories.range(first..).next().is_none_or(|(key, _)| key.topic != topic) {
             self.disks.forget_topic(topic);
         }
     }
@@ -649,7 +657,7 @@ pub(crate) fn existing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// The folder, which is created if necessary, but not synced.
+/// The directory, which is created if necessary, but not synced.
 pub(crate) async fn subdir(parent: &Dir, name: &str) -> io::Result<Dir> {
     match parent.create_subdir(name).await {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -687,7 +695,7 @@ mod tests {
         assert_eq!(recent.find(key(0, 1)), Some("a"));
         recent.insert(key(1, 3), "c", 10);
         assert_eq!(recent.find(key(0, 2)), None);
-        recent.remove_folders(&FolderKey::range(&identity(0)));
+        recent.remove_directories(&DirectoryKey::range(&identity(0)));
         assert_eq!((recent.find(key(0, 1)), recent.size), (None, 10));
         assert_eq!(recent.find(key(1, 3)), Some("c"));
         recent.insert(key(0, 1), "larger than the limit", 30);

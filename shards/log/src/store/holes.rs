@@ -13,10 +13,10 @@ use rt::{Dir, DirEntry, File, FileOptions, Instant, Shard, BLOCK_BYTES};
 use wal::read_errors::retry_transient;
 use wal::{KeptFile, ReplicaId};
 
-use super::files::{existing, FileKey, Files, FolderKey};
+use super::files::{existing, DirectoryKey, FileKey, Files};
 use super::rebuild::Rebuilt;
 use super::spans::{Counted, Extent, Span, Usage};
-use crate::types::{parse_replica_folder, Offset, PartitionIdentity};
+use crate::types::{parse_replica_directory, Offset, PartitionIdentity};
 
 pub(crate) const TABLE: &str = "table";
 
@@ -56,7 +56,7 @@ impl Holes {
         let spans = RefCell::new(spans.map(|it| (it.span.positions.end, it)).collect());
         // A replica that was set aside has its topic and partition before the usual name.
         let name = replica.path().file_name().and_then(|name| name.to_str()?.rsplit('.').next());
-        let replica = name.and_then(parse_replica_folder).map(|(replica, _)| replica);
+        let replica = name.and_then(parse_replica_directory).map(|(replica, _)| replica);
         let (rebuilt, retry_at) = (Rebuilt::default(), Cell::new(Instant::ZERO));
         Ok(Some(Rc::new(Holes { base, dir, replica, rebuilt, spans, retry_at })))
     }
@@ -149,15 +149,17 @@ impl Files {
                 found.push((FileKey::new(identity, base), holes));
             }
         }
-        let folder = FolderKey::new(identity);
-        if self.folders.borrow().contains_key(&folder) && self.listed.borrow_mut().insert(folder) {
+        let directory = DirectoryKey::new(identity);
+        if self.directories.borrow().contains_key(&directory)
+            && self.listed.borrow_mut().insert(directory)
+        {
             self.holes.borrow_mut().extend(found);
         }
         Ok(())
     }
 
     fn knows_holes(&self, identity: &PartitionIdentity) -> bool {
-        self.listed.borrow().contains(&FolderKey::new(identity))
+        self.listed.borrow().contains(&DirectoryKey::new(identity))
     }
 
     pub(crate) async fn holes(
@@ -173,10 +175,10 @@ impl Files {
 
     /// Those of all segments of an open log.
     pub(crate) fn all_holes(&self, identity: &PartitionIdentity) -> Vec<Rc<Holes>> {
-        let folder = FolderKey::new(identity);
+        let directory = DirectoryKey::new(identity);
         self.holes
             .borrow()
-            .range(FileKey::range(&(folder..=folder)))
+            .range(FileKey::range(&(directory..=directory)))
             .map(|it| it.1.clone())
             .collect()
     }

@@ -7,9 +7,9 @@
 
 pub(crate) mod cache;
 pub(crate) mod debt;
+mod directory_locks;
 pub(crate) mod disks;
 pub(crate) mod files;
-mod folder_locks;
 pub(crate) mod holes;
 pub(crate) mod placement;
 pub(crate) mod reader;

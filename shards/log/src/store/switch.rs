@@ -1,6 +1,6 @@
-//! The folders of a move between data directories, and the renames that complete it after any crash.
+//! The directories of a move between data directories, and the renames that complete it after any crash.
 //!
-//! Each step is durable before the next one. `P` is the partition's folder within its topic's.
+//! Each step is durable before the next one. `P` is the partition's directory within its topic's.
 //!
 //! | step | source | target | after a crash |
 //! |---|---|---|---|
@@ -23,7 +23,7 @@ const FUTURE: &str = ".future";
 const OLD: &str = ".old";
 
 impl Disks {
-    /// Makes an empty future folder with a durable name, and returns the replica's folder in it.
+    /// Makes an empty future directory with a durable name, and returns the replica's directory in it.
     pub(crate) async fn make_future(
         &self,
         identity: &PartitionIdentity,
@@ -32,15 +32,15 @@ impl Disks {
         self.remove_move_leftovers(identity).await?;
         self.moved.borrow_mut().insert((identity.topic, identity.partition));
         let topic = self.make_topic(identity, disk).await?;
-        // A crash can bring back the folder of an earlier replica. The rename replaces an empty one.
-        if let Some(other) = existing(topic.open_subdir(&identity.partition_folder()).await)?
+        // A crash can bring back the directory of an earlier replica. The rename replaces an empty one.
+        if let Some(other) = existing(topic.open_subdir(&identity.partition_directory()).await)?
             && !other.list().await?.is_empty()
         {
             let what = format!("{} has the files of an earlier replica", other.path().display());
             return Err(io::Error::other(what));
         }
         let future = topic.make_subdir(&name(identity, FUTURE)).await?;
-        future.make_subdir(&identity.replica_folder()).await
+        future.make_subdir(&identity.replica_directory()).await
     }
 
     /// The target of a move that is not committed.
@@ -52,14 +52,14 @@ impl Disks {
         Ok(self.having(identity, FUTURE).await?.first().map(|(disk, _)| *disk))
     }
 
-    /// Makes the complete future folder the partition's, and returns the replica's folder in it. After
+    /// Makes the complete future directory the partition's, and returns the replica's directory in it. After
     /// the outer error nothing has changed. After the inner one, it is unknown where the partition is.
     pub(crate) async fn switch(
         &self,
         identity: &PartitionIdentity,
         from: &Home,
     ) -> io::Result<io::Result<Dir>> {
-        let partition = identity.partition_folder();
+        let partition = identity.partition_directory();
         if let Err(error) = from.topic.rename(&partition, &name(identity, OLD)).await {
             let is_unchanged = from.topic.exists(&partition).await.unwrap_or(false);
             return if is_unchanged { Err(error) } else { Ok(Err(error)) };
@@ -67,7 +67,7 @@ impl Disks {
         let promote = async {
             self.promote(identity, true).await?;
             let home = self.find(identity).await?.ok_or(io::ErrorKind::NotFound)?;
-            home.partition.open_subdir(&identity.replica_folder()).await
+            home.partition.open_subdir(&identity.replica_directory()).await
         };
         Ok(promote.await)
     }
@@ -86,7 +86,7 @@ impl Disks {
             return Ok(());
         }
         // Another task may do the same.
-        existing(target.rename(&name(identity, FUTURE), &identity.partition_folder()).await)?;
+        existing(target.rename(&name(identity, FUTURE), &identity.partition_directory()).await)?;
         target.sync().await
     }
 
@@ -119,7 +119,7 @@ impl Disks {
         Ok(())
     }
 
-    /// The disks and topic folders that have a folder of the partition with this suffix.
+    /// The disks and topic directories that have a directory of the partition with this suffix.
     async fn having(
         &self,
         identity: &PartitionIdentity,
@@ -137,5 +137,5 @@ impl Disks {
 }
 
 fn name(identity: &PartitionIdentity, suffix: &str) -> String {
-    identity.partition_folder() + suffix
+    identity.partition_directory() + suffix
 }

@@ -29,8 +29,8 @@ fn committed_batches_are_read_at_once_and_no_file_exists_before_a_block_is_full(
         assert!(topics.list().await.unwrap().is_empty(), "no folder before the first flush");
         partition.batch(1, 4096, 1);
         assert_eq!(round(&bench).await, RoundReport { checkpoints: 1, bytes: 4096, full: 0 });
-        let folder = format!("/data/topics/{}", identity(0).path());
-        let files = shard.open_dir(&folder).await.unwrap().list().await.unwrap();
+        let directory = format!("/data/topics/{}", identity(0).path());
+        let files = shard.open_dir(&directory).await.unwrap().list().await.unwrap();
         let names: Vec<_> = files.iter().map(|entry| (entry.name.as_str(), entry.len)).collect();
         assert_eq!(names[0], ("00000000000000000000.log", 4096));
         assert_eq!(names[1].0, "00000000000000000000.map");
@@ -347,9 +347,9 @@ fn a_replica_that_returns_keeps_its_files_when_its_predecessor_is_removed() {
         assert!(bench.context.has_segments(&again).await.unwrap());
         old.log.remove().await.unwrap();
         new.check_from(Offset(0), 10_000).await.expect("its files are its own");
-        let partition = format!("/data/topics/{}/0", again.topic_folder());
-        let folders = shard.open_dir(&partition).await.unwrap().list().await.unwrap();
-        let names: Vec<_> = folders.iter().map(|entry| entry.name.as_str()).collect();
+        let partition = format!("/data/topics/{}/0", again.topic_directory());
+        let directories = shard.open_dir(&partition).await.unwrap().list().await.unwrap();
+        let names: Vec<_> = directories.iter().map(|entry| entry.name.as_str()).collect();
         assert_eq!(names, ["999-0"]);
         new.log.remove().await.unwrap();
         assert!(shard.open_dir(&partition).await.is_err(), "the last one takes it along");
@@ -373,7 +373,7 @@ fn a_replica_that_returns_opens_while_its_predecessor_is_removed() {
             }
             removal.await.unwrap();
         });
-        // The simulator lists a removed folder until its removal is durable, so a lookup must outlast a sync.
+        // The simulator lists a removed directory until its removal is durable, so a lookup must outlast a sync.
         let faults = rt::sim::DiskFaults { metadata_ns: (1_000, 50_000_000), ..Default::default() };
         world.disk(node).set_faults(faults);
         assert!(world.run_until(|world| !world.is_running(node), Duration::from_secs(60)));
@@ -389,9 +389,9 @@ fn the_checkpoint_says_which_generation_counts() {
         let partition = filled(&bench, small_segments()).await;
         let next = PartitionIdentity { generation: 1, ..identity(0) };
         let topics = shard.open_dir("/data/topics").await.unwrap();
-        let from = topics.open_subdir(&identity(0).topic_folder()).await.unwrap();
+        let from = topics.open_subdir(&identity(0).topic_directory()).await.unwrap();
         let from = from.open_subdir("0").await.unwrap();
-        from.rename(&identity(0).replica_folder(), &next.replica_folder()).await.unwrap();
+        from.rename(&identity(0).replica_directory(), &next.replica_directory()).await.unwrap();
         {
             let mut checkpoints = bench.durable.checkpoints.borrow_mut();
             let kept = checkpoints.get_mut(&next.owner).unwrap();
@@ -406,21 +406,21 @@ fn the_checkpoint_says_which_generation_counts() {
         partition.batch(1, 9_000, 1);
         round(&again).await;
         partition.check_from(Offset(0), 10_000).await.expect("from its folder");
-        assert!(!from.exists(&identity(0).replica_folder()).await.unwrap(), "and nowhere else");
+        assert!(!from.exists(&identity(0).replica_directory()).await.unwrap(), "and nowhere else");
         let kept = again.durable.checkpoints.borrow()[&next.owner].bytes.clone();
         assert_eq!(LogCheckpoint::decode(&kept, None).unwrap().generation, 1);
     });
 }
 
 #[test]
-fn deleting_a_partition_removes_its_folder() {
+fn deleting_a_partition_removes_its_directory() {
     rt::sim::run(10, |shard| async move {
         let bench =
             bench(shard.clone(), LogOptions { cache_bytes: 0, ..LogOptions::default() }).await;
         let partition = filled(&bench, small_segments()).await;
         partition.batch(1, 50_000, 1);
         partition.log.remove().await.unwrap();
-        let topic = format!("/data/topics/{}", identity(0).topic_folder());
+        let topic = format!("/data/topics/{}", identity(0).topic_directory());
         assert!(shard.open_dir(&topic).await.unwrap().list().await.unwrap().is_empty());
         assert!(matches!(partition.check_from(Offset(0), 1).await, Err(ReadError::Removed)));
         assert_eq!(round(&bench).await, RoundReport::default(), "nothing comes back");

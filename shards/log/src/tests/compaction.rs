@@ -75,8 +75,8 @@ fn a_replaced_segment_is_emptied_unless_it_has_another_name() {
                     crate::store::files::FileKind::Segment,
                 );
                 let backup = shard.create_dir("/backup").await.unwrap();
-                let folder = files.dir(&identity(0)).await.unwrap();
-                folder.link_into(&name, &backup, &name).await.unwrap();
+                let directory = files.dir(&identity(0)).await.unwrap();
+                directory.link_into(&name, &backup, &name).await.unwrap();
             }
             let length = add_and_compact(&bench, &partition).await;
             assert_eq!(old.size().await.unwrap(), if is_linked { length } else { 0 });

@@ -57,8 +57,8 @@ fn tampered_in<F>(
     };
     assert!(world.run_until(|_| done.get() == 1, Duration::from_secs(10)));
     world.crash(node, rt::sim::CrashKind::PowerCut);
-    let folder = format!("/data/topics/{}", identity(0).path());
-    tamper(&world, node, &folder);
+    let directory = format!("/data/topics/{}", identity(0).path());
+    tamper(&world, node, &directory);
     world.restart(node);
     assert!(world.run_until(|_| done.get() == 2, Duration::from_secs(10)));
 }
@@ -82,8 +82,8 @@ fn a_flipped_bit_in_a_batch_is_refused_and_its_neighbours_are_served() {
         (15, Damage::Batch(BatchFault::Epoch { found: 4, expected: 5 })),
         (16, Damage::Batch(BatchFault::Magic(3))),
     ] {
-        let flip = move |world: &World, node, folder: &str| {
-            let file = format!("{folder}/00000000000000000000.log");
+        let flip = move |world: &World, node, directory: &str| {
+            let file = format!("{directory}/00000000000000000000.log");
             assert!(world.disk(node).flip_bits(&file, 5 * BATCH + at, 1));
         };
         tampered(flip, move |bench, partition| {
@@ -103,8 +103,8 @@ fn a_flipped_bit_in_a_batch_is_refused_and_its_neighbours_are_served() {
 #[test]
 fn a_lost_or_damaged_index_is_rebuilt() {
     let name = "00000000000000000000.index";
-    let flip = move |world: &World, node, folder: &str| {
-        assert!(world.disk(node).flip_bits(format!("{folder}/{name}"), 60, 8));
+    let flip = move |world: &World, node, directory: &str| {
+        assert!(world.disk(node).flip_bits(format!("{directory}/{name}"), 60, 8));
     };
     tampered(flip, |bench, partition| async move {
         partition.check_from(Offset(30), 4_000).await.expect("rebuilt");
@@ -112,8 +112,8 @@ fn a_lost_or_damaged_index_is_rebuilt() {
         partition.check_from(Offset(31), 4_000).await.expect("from the new index");
         assert_eq!(bench.context.stats().index_rebuilds, 1);
     });
-    let lose = move |world: &World, node, folder: &str| {
-        assert!(world.disk(node).remove_file(format!("{folder}/{name}")));
+    let lose = move |world: &World, node, directory: &str| {
+        assert!(world.disk(node).remove_file(format!("{directory}/{name}")));
     };
     tampered(lose, |_, partition| async move {
         partition.check_from(Offset(30), 4_000).await.expect("searched without");
@@ -122,8 +122,8 @@ fn a_lost_or_damaged_index_is_rebuilt() {
 
 #[test]
 fn a_bad_sector_is_damage_of_its_batches_only() {
-    let spoil = |world: &World, node, folder: &str| {
-        let file = format!("{folder}/00000000000000000000.log");
+    let spoil = |world: &World, node, directory: &str| {
+        let file = format!("{directory}/00000000000000000000.log");
         assert!(world.disk(node).spoil_sectors(&file, 3 * 4096, 1));
     };
     tampered(spoil, |_, partition| async move {
@@ -137,8 +137,8 @@ fn a_bad_sector_is_damage_of_its_batches_only() {
 /// All index files have bad sectors. Those of the closed and the active segment are each rebuilt once.
 #[test]
 fn an_unreadable_index_is_rebuilt_once() {
-    let spoil = |world: &World, node, folder: &str| {
-        let names = (0..1200).map(|base| format!("{folder}/{base:020}.index"));
+    let spoil = |world: &World, node, directory: &str| {
+        let names = (0..1200).map(|base| format!("{directory}/{base:020}.index"));
         assert_eq!(names.filter(|name| world.disk(node).spoil_file(name)).count(), 2);
     };
     let config = SegmentConfig { segment_bytes: 2 << 20, ..SegmentConfig::default() };
@@ -153,7 +153,7 @@ fn an_unreadable_index_is_rebuilt_once() {
 #[test]
 fn an_index_that_leads_astray_is_not_believed() {
     // A valid block of another history: its checksum holds, its promises do not.
-    let replace = |world: &World, node, folder: &str| {
+    let replace = |world: &World, node, directory: &str| {
         let wrong = IndexEntry {
             offset: Offset(4),
             position: Position(100),
@@ -161,7 +161,7 @@ fn an_index_that_leads_astray_is_not_believed() {
             ordinal: 1,
         };
         let block = encode_block(Offset(0), 0, &[wrong]);
-        let path = format!("{folder}/00000000000000000000.index");
+        let path = format!("{directory}/00000000000000000000.index");
         assert!(world.disk(node).overwrite(&path, 0, &block));
     };
     tampered(replace, |bench, partition| async move {
@@ -173,16 +173,16 @@ fn an_index_that_leads_astray_is_not_believed() {
 
 #[test]
 fn a_missing_or_short_segment_is_damage() {
-    let remove = |world: &World, node, folder: &str| {
-        assert!(world.disk(node).remove_file(format!("{folder}/00000000000000000000.log")));
+    let remove = |world: &World, node, directory: &str| {
+        assert!(world.disk(node).remove_file(format!("{directory}/00000000000000000000.log")));
     };
     tampered(remove, |_, partition| async move {
         let (offset, fault) = damage_of(partition.check_from(Offset(3), 4_000).await);
         assert_eq!((offset, fault), (3, Damage::Missing));
         partition.check_from(Offset(60), 4_000).await.expect("the others are served");
     });
-    let cut = |world: &World, node, folder: &str| {
-        let file = format!("{folder}/00000000000000000000.log");
+    let cut = |world: &World, node, directory: &str| {
+        let file = format!("{directory}/00000000000000000000.log");
         assert!(world.disk(node).truncate_file(&file, 10_000));
     };
     tampered(cut, |_, partition| async move {
@@ -199,10 +199,10 @@ fn a_segment_gone_from_among_others_is_damage() {
     for remove in [true, false] {
         let gone = Rc::new(Cell::new(0));
         let told = Rc::clone(&gone);
-        let spoil = move |world: &World, node, folder: &str| {
+        let spoil = move |world: &World, node, directory: &str| {
             let files = world.disk(node).files();
             let logs = files.iter().filter(|path| {
-                path.starts_with(folder) && path.extension().is_some_and(|end| end == "log")
+                path.starts_with(directory) && path.extension().is_some_and(|end| end == "log")
             });
             let second = logs.min_by_key(|path| match base_of(path) {
                 0 => i64::MAX,
@@ -237,11 +237,11 @@ fn a_segment_gone_from_among_others_is_damage() {
 #[test]
 fn a_last_batch_that_ends_elsewhere_is_damage() {
     for records in [1, 3] {
-        let replace = move |world: &World, node, folder: &str| {
+        let replace = move |world: &World, node, directory: &str| {
             let disk = world.disk(node);
             let other = batch(48, records, FIRST_TERM.0 as i32, 1_000, &[7; 1_500]);
             assert_eq!(other.len() as u64, BATCH);
-            let segment = format!("{folder}/00000000000000000000");
+            let segment = format!("{directory}/00000000000000000000");
             assert!(disk.overwrite(format!("{segment}.log"), 24 * BATCH, &other));
             assert!(disk.remove_file(format!("{segment}.map")));
         };

@@ -101,8 +101,8 @@ fn without_its_map_the_entries_of_a_segment_are_refused() {
             (facts(0).next(), facts(1))
         };
         let second = partition.log.inner.state.borrow().closed[1].base_offset;
-        let folder = format!("/data/topics/{}", identity(0).path());
-        let dir = shard.open_dir(&folder).await.unwrap();
+        let directory = format!("/data/topics/{}", identity(0).path());
+        let dir = shard.open_dir(&directory).await.unwrap();
         dir.unlink(&format!("{:020}.map", second.0)).await.unwrap();
         let again = Bench::start(shard, Rc::clone(&bench.durable), options()).await;
         let partition = again.open(0, small_segments()).await;

@@ -69,8 +69,8 @@ fn damage_is_reported_and_the_rest_is_shown() {
 /// The same on a real disk: direct writes, cuts to odd lengths, indexes, restarts.
 #[test]
 fn the_log_works_on_io_uring() {
-    let folder = tempfile::tempdir().expect("a folder for the test");
-    let topics = folder.path().join("topics").to_string_lossy().into_owned();
+    let directory = tempfile::tempdir().expect("a folder for the test");
+    let topics = directory.path().join("topics").to_string_lossy().into_owned();
     rt::uring::run_one(move |shard| async move {
         let options = LogOptions { cache_bytes: 20_000, ..LogOptions::default() };
         let durable: Rc<Durable> = Rc::default();

@@ -215,7 +215,7 @@ async fn first_flush(shard: Shard, durable: Rc<Durable>, done: Rc<Cell<bool>>) {
 }
 
 #[test]
-fn a_folder_that_a_killed_process_made_is_there_after_a_power_cut() {
+fn a_directory_that_a_killed_process_made_is_there_after_a_power_cut() {
     let mut lives = 1;
     for seed in 0..200 {
         let world = World::new(seed, WorldOptions::default());

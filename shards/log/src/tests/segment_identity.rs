@@ -279,8 +279,10 @@ fn the_offline_reader_names_a_segment_of_another_partition() {
     twins.exchange([0, 1], CLOSED, "log");
     twins.live(|bench| async move {
         let dir = bench.context.files.dir(&identity(0)).await.expect("a folder");
-        let folders = [identity(0).topic_folder(), "0".to_owned(), identity(0).replica_folder()];
-        let own = PartitionIdentity::of_folders(&folders[0], &folders[1], &folders[2]);
+        let directories =
+            [identity(0).topic_directory(), "0".to_owned(), identity(0).replica_directory()];
+        let own =
+            PartitionIdentity::of_directories(&directories[0], &directories[1], &directories[2]);
         let owner = Owner { group: GroupId::default(), ..identity(0).owner };
         assert_eq!(own, Some(PartitionIdentity { owner, ..identity(0) }));
         let report =

@@ -77,7 +77,7 @@ fn both_logs_say_why_a_node_is_refused() {
     }
 }
 
-/// Two machines run copies of one data folder: neither of them can know it, but their peers can.
+/// Two machines run copies of one data directory: neither of them can know it, but their peers can.
 #[test]
 fn twins_are_noticed_by_their_peers() {
     let lines = Lines::collect(|| {

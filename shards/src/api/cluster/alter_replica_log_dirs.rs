@@ -31,10 +31,10 @@ pub(crate) async fn handle(
         broker.directories().iter().map(|data| absolute(data.path())).collect();
     let disk_of = |path: &str| paths.iter().position(|it| Path::new(it) == Path::new(path));
     let mut targets = BTreeMap::new();
-    for folder in &request.dirs {
-        let disk = disk_of(&folder.path);
+    for directory in &request.dirs {
+        let disk = disk_of(&directory.path);
         let named =
-            folder.topics.iter().filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
+            directory.topics.iter().filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
         let named =
             named.flat_map(|(topic, numbers)| numbers.iter().filter_map(|it| topic.partition(*it)));
         targets.extend(named.map(|partition| (partition.group, disk)));
@@ -90,16 +90,16 @@ async fn request_moves(broker: Broker, asks: Vec<Ask<usize>>) -> Vec<(usize, Err
     codes
 }
 
-/// Answers each partition once. `code` gets its last folder in the request, its topic and its number.
+/// Answers each partition once. `code` gets its last directory in the request, its topic and its number.
 pub(in crate::api) fn answer(
     request: &AlterReplicaLogDirsRequest,
     code: impl Fn(&str, &str, i32) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {
     let mut topics: BTreeMap<&TopicName, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
-    for folder in &request.dirs {
-        for topic in folder.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+    for directory in &request.dirs {
+        for topic in directory.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
             let codes =
-                topic.partitions.iter().map(|it| (*it, code(&folder.path, &topic.name, *it)));
+                topic.partitions.iter().map(|it| (*it, code(&directory.path, &topic.name, *it)));
             topics.entry(&topic.name).or_default().extend(codes);
         }
     }

@@ -1,6 +1,6 @@
 //! DescribeLogDirs (key 35), versions 1 to 5. KIP-113; KIP-827 (sizes of the disk, version 4).
 //!
-//! Each data folder is a directory. A replica without segments is shown in the first one that is not cordoned. The size of a partition counts
+//! Each data directory is a directory. A replica without segments is shown in the first one that is not cordoned. The size of a partition counts
 //! its records on disk and those that are still in the write-ahead log. A replica that is being moved is also
 //! shown in its target, as a future replica. An offline directory has KAFKA_STORAGE_ERROR.
 
@@ -55,7 +55,7 @@ pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answ
             }
         }
     }
-    let mut folders: Vec<Topics> = broker.directories().iter().map(|_| Topics::new()).collect();
+    let mut directories: Vec<Topics> = broker.directories().iter().map(|_| Topics::new()).collect();
     for ((name, number), found) in names.into_iter().zip(scatter.send(&broker, measure).await) {
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(number)
@@ -63,13 +63,13 @@ pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answ
         if let Some((moving, offset_lag)) = found.future {
             let future = partition.clone().with_is_future_key(true).with_offset_lag(offset_lag);
             let future = future.with_partition_size(moving.copied_bytes as i64);
-            folders[moving.disk].entry(name.clone()).or_default().push(future);
+            directories[moving.disk].entry(name.clone()).or_default().push(future);
         }
-        folders[found.folder].entry(name).or_default().push(partition);
+        directories[found.directory].entry(name).or_default().push(partition);
         yielder.step().await;
     }
     let mut results = Vec::new();
-    for (data, topics) in broker.directories().iter().zip(folders) {
+    for (data, topics) in broker.directories().iter().zip(directories) {
         results.push(describe(data, topics).await);
     }
     for place in broker.directories().cordoned(&image) {
@@ -113,10 +113,10 @@ async fn describe(data: &rt::Dir, topics: Topics) -> DescribeLogDirsResult {
 /// A replica of this node.
 #[derive(Default)]
 struct Found {
-    /// Its place among the data folders.
-    folder: usize,
+    /// Its place among the data directories.
+    directory: usize,
     bytes: i64,
-    /// Its move to another folder, and the offsets that the copy lacks.
+    /// Its move to another directory, and the offsets that the copy lacks.
     future: Option<(DirectoryMove, i64)>,
 }
 
@@ -131,9 +131,9 @@ async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, Found)> {
         if let Some(log) = broker.partition(ask.group).map(|it| it.borrow().log().clone()) {
             found.bytes = i64::try_from(log.size_bytes()).unwrap_or(i64::MAX);
             if broker.directories().count() > 1 {
-                found.folder =
+                found.directory =
                     context.disk_of(log.identity()).await.ok().flatten().or(first).unwrap_or(0);
-                let moving = log.pending_move().filter(|it| it.disk != found.folder);
+                let moving = log.pending_move().filter(|it| it.disk != found.directory);
                 found.future = moving.map(|it| (it, log.log_end().0 - it.copied_to.0));
             }
         }

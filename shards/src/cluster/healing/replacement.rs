@@ -1,4 +1,4 @@
-//! Gives up what a dead node had, so that a node with its id and an empty data folder can take its place. Any shard.
+//! Gives up what a dead node had, so that a node with its id and an empty data directory can take its place. Any shard.
 //!
 //! That loses nothing if each of its partitions has a working majority without it. Otherwise an operator must accept
 //! the loss. The successor gets new replicas, which vote when they have caught up.

@@ -69,7 +69,7 @@ impl Broker {
         }
     }
 
-    /// Whether a node with an empty data folder can take the place of a member without an operator.
+    /// Whether a node with an empty data directory can take the place of a member without an operator.
     pub fn replaces_nodes(&self) -> bool {
         self.options().healing.replace_nodes && self.image().format_level() >= HEALING_LEVEL
     }

@@ -37,7 +37,7 @@ use thiserror::Error;
 use wal::{Index, Owner, Term};
 
 use crate::shard::audit::Entries;
-pub use snapshots::FOLDER;
+pub use snapshots::DIRECTORY;
 pub(crate) use snapshots::{file_name, index_of, load, MetaArchive, Stored, PIECE};
 use snapshots::{Arrived, Current, Taken};
 

@@ -1,4 +1,4 @@
-//! Reads `__meta` from the data folder of a stopped node: the newest snapshot, and the commands in
+//! Reads `__meta` from the data directory of a stopped node: the newest snapshot, and the commands in
 //! the log after it.
 //!
 //! It changes nothing and uses the same rules as a start: the checkpoint in the log names the
@@ -28,7 +28,7 @@ pub struct Metadata {
     pub index: Index,
     /// The number of commands in the log after the snapshot.
     pub commands: usize,
-    /// The log has lost entries of it: a broker could not start from this folder.
+    /// The log has lost entries of it: a broker could not start from this directory.
     pub damage: Option<Damage>,
 }
 
@@ -53,7 +53,7 @@ pub enum OfflineError {
     Entry { index: Index, reason: String },
 }
 
-/// Reads the metadata; `log` is the folder of shard 0's log. `None` if the log has none yet.
+/// Reads the metadata; `log` is the directory of shard 0's log. `None` if the log has none yet.
 pub async fn metadata(
     shard: &Shard,
     data: &Dir,

@@ -31,7 +31,7 @@ pub struct Quorum {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
     pub node: NodeId,
-    /// The node's UUID: a node has one data folder.
+    /// The node's UUID: a node has one data directory.
     pub directory: Uuid,
     pub log_end: i64,
     pub last_fetch_ms: i64,

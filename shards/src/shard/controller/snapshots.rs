@@ -24,8 +24,8 @@ use crate::shard::replicas::storage::FIRST_INDEX;
 use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
-/// Where the snapshot files are, below the data folder.
-pub const FOLDER: &str = "meta";
+/// Where the snapshot files are, below the data directory.
+pub const DIRECTORY: &str = "meta";
 /// The bytes from a position on, of the snapshot that the checkpoint at an index names.
 pub(crate) const PIECE: Rpc<(Index, u64), Bytes> = Rpc::binary(RpcId::SnapshotChunk);
 /// The longest answer to it.
@@ -140,13 +140,13 @@ pub(crate) async fn load(
     application: &[u8],
 ) -> Result<Stored, ControllerError> {
     let Names { snapshot, own } = Names::decode(application)?;
-    let folder = data.open_subdir(FOLDER).await?;
-    let bytes = folder.read(&snapshot).await?;
+    let directory = data.open_subdir(DIRECTORY).await?;
+    let bytes = directory.read(&snapshot).await?;
     let state = restore(&bytes)?;
     let known = match &own {
         None => state.image(),
         Some(own) if own.is_empty() => State::new().image(),
-        Some(own) => restore(&folder.read(own).await?)?.image(),
+        Some(own) => restore(&directory.read(own).await?)?.image(),
     };
     let current = Current { index, bytes, own: own.unwrap_or(snapshot) };
     Ok(Stored { state, known, current })
@@ -184,9 +184,9 @@ impl Controller {
         };
         let encoding = self.groups.shard().blocking(move || state.snapshot());
         let bytes = encoding.await.map_err(std::io::Error::other)?;
-        let folder = data.make_subdir(FOLDER).await?;
+        let directory = data.make_subdir(DIRECTORY).await?;
         let own = file_name(index);
-        folder.replace(&own, &bytes).await?;
+        directory.replace(&own, &bytes).await?;
         let log = |error: String| ControllerError::Log(error);
         let names = Names { snapshot: own.clone(), own: None }.encode();
         let written = self.groups.checkpoint(META_GROUP, index, term, &names);
@@ -200,9 +200,9 @@ impl Controller {
             return Ok(());
         }
         checkpointed(version).await;
-        for entry in folder.list().await? {
+        for entry in directory.list().await? {
             if !self.inner.borrow().needs(&entry.name) {
-                folder.unlink(&entry.name).await?;
+                directory.unlink(&entry.name).await?;
             }
         }
         Ok(())
@@ -238,8 +238,8 @@ impl Controller {
             inner.taken.insert(index, taken);
             Names { snapshot: file_name(index), own: Some(own) }
         };
-        let folder = data.make_subdir(FOLDER).await?;
-        folder.replace(&names.snapshot, &bytes).await?;
+        let directory = data.make_subdir(DIRECTORY).await?;
+        directory.replace(&names.snapshot, &bytes).await?;
         Ok(names.encode())
     }
 }

@@ -8,19 +8,19 @@ use std::io;
 
 use log::PartitionIdentity;
 use rt::Dir;
-use wal::folders::{Folders, TOPICS_FOLDER};
+use wal::directories::{Directories, TOPICS_DIRECTORY};
 
 use crate::shard::replicas::set_aside;
 
 /// Can be repeated after a crash.
-pub async fn set_aside_superseded(folders: &Folders) -> io::Result<()> {
-    for data in folders.returning() {
-        let Some(topics) = set_aside::open(data, &[TOPICS_FOLDER]).await? else { continue };
+pub async fn set_aside_superseded(directories: &Directories) -> io::Result<()> {
+    for data in directories.returning() {
+        let Some(topics) = set_aside::open(data, &[TOPICS_DIRECTORY]).await? else { continue };
         for (topic, partitions) in subdirs(&topics).await? {
             for (partition, replicas) in subdirs(&partitions).await? {
                 for (replica, _) in subdirs(&replicas).await? {
                     let names = [&*topic, &partition, &replica];
-                    if has_replica(folders.first(), names).await? {
+                    if has_replica(directories.first(), names).await? {
                         set_aside::move_away(data, &replicas, names).await?;
                     }
                 }
@@ -42,8 +42,8 @@ async fn subdirs(dir: &Dir) -> io::Result<Vec<(String, Dir)>> {
 /// Whether a data directory has a directory of the same replica.
 async fn has_replica(data: &Dir, [topic, partition, replica]: [&str; 3]) -> io::Result<bool> {
     let owner =
-        |name: &str| PartitionIdentity::of_folders(topic, partition, name).map(|it| it.owner);
-    let home = set_aside::open(data, &[TOPICS_FOLDER, topic, partition]).await?;
+        |name: &str| PartitionIdentity::of_directories(topic, partition, name).map(|it| it.owner);
+    let home = set_aside::open(data, &[TOPICS_DIRECTORY, topic, partition]).await?;
     let Some((home, wanted)) = home.zip(owner(replica)) else { return Ok(false) };
     Ok(home.list().await?.iter().any(|entry| owner(&entry.name) == Some(wanted)))
 }

@@ -31,7 +31,7 @@ pub(crate) struct Departures {
     draining: RefCell<BTreeMap<NodeId, Instant>>,
     /// When each node has last come up.
     up_since: RefCell<BTreeMap<NodeId, Instant>>,
-    /// When this shard has first seen each member, with its present data folder.
+    /// When this shard has first seen each member, with its present data directory.
     known: RefCell<BTreeMap<NodeId, Instant>>,
     /// Members that have the id of an earlier one.
     replacements: RefCell<BTreeSet<NodeId>>,

@@ -94,7 +94,7 @@ pub fn raft_address(host: &str, port: u16) -> String {
     }
 }
 
-/// What an operator does with a node of a cluster that has lost data. A folder from a backup would have
+/// What an operator does with a node of a cluster that has lost data. A directory from a backup would have
 /// forgotten votes and acknowledged records, which the others count on.
 pub fn replacement(node: NodeId) -> String {
     format!(

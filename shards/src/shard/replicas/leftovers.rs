@@ -13,7 +13,7 @@ use std::time::Duration;
 use log::PartitionIdentity;
 use metadata::Image;
 use rt::{Dir, Mutation};
-use wal::folders::TOPICS_FOLDER;
+use wal::directories::TOPICS_DIRECTORY;
 use wal::{shard_of, GroupId, Owner};
 
 use super::proof::Copies;
@@ -66,7 +66,7 @@ async fn search(broker: &Broker, data: &Dir, found: &mut Vec<Leftover>) -> io::R
         let mut own = partitions.filter(|(_, it)| shard_of(it.group, shard.count()) == shard.id());
         let Some(first) = own.next() else { continue };
         let name = topic.id.0.to_string();
-        let Some(dir) = set_aside::open(data, &[TOPICS_FOLDER, &name]).await? else { continue };
+        let Some(dir) = set_aside::open(data, &[TOPICS_DIRECTORY, &name]).await? else { continue };
         for (number, partition) in [first].into_iter().chain(own) {
             let searched = search_partition(broker, &dir, (&name, number), partition.group, found);
             // One partition's trouble must not hide the others.
@@ -87,12 +87,12 @@ async fn search_partition(
 ) -> io::Result<()> {
     let number = number.to_string();
     let Some(home) = set_aside::open(topic_dir, &[&number]).await? else { return Ok(()) };
-    let folders = match home.list().await {
+    let directories = match home.list().await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         listed => listed?,
     };
-    for folder in folders.iter().filter(|it| it.is_dir) {
-        let Some(named) = PartitionIdentity::of_folders(topic, &number, &folder.name) else {
+    for directory in directories.iter().filter(|it| it.is_dir) {
+        let Some(named) = PartitionIdentity::of_directories(topic, &number, &directory.name) else {
             continue;
         };
         let identity = PartitionIdentity { owner: Owner { group, ..named.owner }, ..named };
@@ -106,7 +106,7 @@ async fn search_partition(
             _ if is_owned(broker, identity.owner) => {}
             _ => found.push(Leftover {
                 identity,
-                path: home.path().join(&folder.name),
+                path: home.path().join(&directory.name),
                 doubt: (!is_known).then_some("the metadata does not know this replica"),
             }),
         }

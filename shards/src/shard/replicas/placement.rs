@@ -373,7 +373,7 @@ impl PartitionTable {
         let owner = placed.owner;
         let recovered = self.inner.recovered.borrow_mut().remove(&owner);
         if recovered.is_some() && !broker.options().offline_data_dirs.is_empty() {
-            // It may have a folder in the offline directory: see `disks/returned.rs`.
+            // It may have a directory in the offline directory: see `disks/returned.rs`.
             self.inner.storage.context().pin_to_first_disk(owner);
         }
         let refused = match &recovered {

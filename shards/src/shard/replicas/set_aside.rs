@@ -17,7 +17,7 @@ use log::{KeptSurvey, PartitionIdentity};
 use metadata::{Image, Partition, TopicId};
 use rt::{Dir, Mutation};
 use uuid::Uuid;
-use wal::folders::TOPICS_FOLDER;
+use wal::directories::TOPICS_DIRECTORY;
 use wal::GroupId;
 
 use super::proof::{Copies, VERIFICATIONS_MAX};
@@ -26,7 +26,7 @@ use crate::shard::replicas::source;
 use crate::shard::Broker;
 
 /// `chronik-server repair` keeps files there too.
-const FOLDER: &str = "damaged";
+const DIRECTORY: &str = "damaged";
 const INTERVAL: Duration = Duration::from_secs(2);
 const COUNT_EVERY: Duration = Duration::from_secs(10);
 
@@ -58,7 +58,7 @@ impl Reason {
     }
 
     async fn make_dir(self, data: &Dir) -> io::Result<Dir> {
-        data.make_subdir(FOLDER).await?.make_subdir(self.folder()).await
+        data.make_subdir(DIRECTORY).await?.make_subdir(self.directory()).await
     }
 
     fn log(self, path: &Path) {
@@ -75,7 +75,7 @@ impl Reason {
         );
     }
 
-    fn folder(self) -> &'static str {
+    fn directory(self) -> &'static str {
         match self {
             Reason::Replaced => "replaced",
             Reason::Recovered => "recovered",
@@ -110,17 +110,19 @@ pub(crate) async fn keep(
     identity: &PartitionIdentity,
     reason: Reason,
 ) -> io::Result<()> {
-    let (topic, partition) = (identity.topic_folder(), identity.partition_folder());
+    let (topic, partition) = (identity.topic_directory(), identity.partition_directory());
     for data in broker.directories().iter() {
-        let Some(home) = open(data, &[TOPICS_FOLDER, &topic, &partition]).await? else { continue };
-        for folder in home.list().await? {
-            let found = PartitionIdentity::of_folders(&topic, &partition, &folder.name);
+        let Some(home) = open(data, &[TOPICS_DIRECTORY, &topic, &partition]).await? else {
+            continue;
+        };
+        for directory in home.list().await? {
+            let found = PartitionIdentity::of_directories(&topic, &partition, &directory.name);
             if found.is_none_or(|it| it.owner.replica != identity.owner.replica) {
                 continue;
             }
             let all = reason.make_dir(data).await?;
-            let kept = all.make_subdir(&format!("{topic}.{partition}.{}", folder.name)).await?;
-            link_all(&home.open_subdir(&folder.name).await?, &kept).await?;
+            let kept = all.make_subdir(&format!("{topic}.{partition}.{}", directory.name)).await?;
+            link_all(&home.open_subdir(&directory.name).await?, &kept).await?;
             broker.partition_table().inner.has_set_aside.set(true);
             reason.log(kept.path());
         }
@@ -201,7 +203,7 @@ pub(crate) async fn follow_kept_files(broker: Broker) {
 async fn count_kept_files(broker: &Broker) -> io::Result<()> {
     let mut survey = KeptSurvey::default();
     for data in broker.directories().iter() {
-        if let Some(damaged) = open(data, &[FOLDER]).await? {
+        if let Some(damaged) = open(data, &[DIRECTORY]).await? {
             survey.add_all(&damaged).await?;
         }
     }
@@ -211,7 +213,7 @@ async fn count_kept_files(broker: &Broker) -> io::Result<()> {
 
 /// Returns whether it has found any replica.
 async fn release(broker: &Broker, data: &Dir, reason: Reason) -> io::Result<bool> {
-    let Some(all) = open(data, &[FOLDER, reason.folder()]).await? else { return Ok(false) };
+    let Some(all) = open(data, &[DIRECTORY, reason.directory()]).await? else { return Ok(false) };
     let (entries, image) = (all.list().await?, broker.image());
     let (mut needless, mut due) = (Vec::new(), Vec::new());
     for name in entries.iter().map(|entry| &entry.name) {
@@ -252,7 +254,7 @@ async fn release(broker: &Broker, data: &Dir, reason: Reason) -> io::Result<bool
 fn parse(name: &str) -> Option<PartitionIdentity> {
     let (topic, rest) = name.split_once('.')?;
     let (partition, replica) = rest.split_once('.')?;
-    PartitionIdentity::of_folders(topic, partition, replica)
+    PartitionIdentity::of_directories(topic, partition, replica)
 }
 
 /// Whether the successor has caught up, or needs the space that the old files take.

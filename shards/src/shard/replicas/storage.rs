@@ -35,8 +35,8 @@ use crate::shard::pools::Pools;
 
 pub use crate::partition::FIRST_INDEX;
 
-/// The folder of the segments within the data folder.
-pub const FOLDER: &str = wal::folders::TOPICS_FOLDER;
+/// The directory of the segments within the data directory.
+pub const DIRECTORY: &str = wal::directories::TOPICS_DIRECTORY;
 /// How often the free space in the write-ahead log is checked.
 const PRESSURE_CHECK: Duration = Duration::from_millis(250);
 /// The limits for the number of bytes that start a flush round.
@@ -53,9 +53,9 @@ pub type Partitions = Rc<RefCell<BTreeMap<GroupId, PartitionRef>>>;
 
 #[derive(Clone)]
 pub struct Storage {
-    /// The further data folders, as the options list them.
+    /// The further data directories, as the options list them.
     more: Rc<[Dir]>,
-    /// On shard 0 of a node with several data folders.
+    /// On shard 0 of a node with several data directories.
     ages: Option<Rc<Ages>>,
     context: Rc<LogContext>,
     flusher: Flusher,
@@ -64,7 +64,7 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Opens or creates the folder of segments, and starts the flush rounds.
+    /// Opens or creates the directory of segments, and starts the flush rounds.
     pub async fn open(
         shard: &Shard,
         data: &Dir,
@@ -72,10 +72,10 @@ impl Storage {
         wal: &Wal,
         options: &Options,
     ) -> std::io::Result<Storage> {
-        let (mut topics, mut more) = (vec![data.make_subdir(FOLDER).await?], Vec::new());
+        let (mut topics, mut more) = (vec![data.make_subdir(DIRECTORY).await?], Vec::new());
         for path in &options.more_data_dirs {
             let data = shard.open_dir(path).await?;
-            topics.push(data.make_subdir(FOLDER).await?);
+            topics.push(data.make_subdir(DIRECTORY).await?);
             more.push(data);
         }
         let reader = Rc::new(FromWal { wal: wal.clone() });
@@ -110,10 +110,10 @@ impl Storage {
         Ok(Storage { more: more.into(), ages, context, flusher, keeper, partitions })
     }
 
-    /// Removes the folders of topics that `image` does not have: a crash prevented their deletion.
+    /// Removes the directories of topics that `image` does not have: a crash prevented their deletion.
     /// To be called only while no topic can be created.
     pub(crate) async fn sweep(&self, data: &Dir, image: &Image) -> std::io::Result<()> {
-        let topics = data.open_subdir(FOLDER).await?;
+        let topics = data.open_subdir(DIRECTORY).await?;
         for entry in topics.list().await?.into_iter().filter(|entry| entry.is_dir) {
             let id = uuid::Uuid::parse_str(&entry.name).ok();
             if id.is_some_and(|id| image.topic_by_id(TopicId(id)).is_none()) {
@@ -124,14 +124,14 @@ impl Storage {
         topics.sync().await
     }
 
-    /// Makes copies of single data folders from before now recognisable.
+    /// Makes copies of single data directories from before now recognisable.
     pub(crate) async fn raise_ages(&self) {
         if let Some(ages) = &self.ages {
             ages.raise().await;
         }
     }
 
-    pub(crate) fn more_folders(&self) -> &[Dir] {
+    pub(crate) fn more_directories(&self) -> &[Dir] {
         &self.more
     }
 
@@ -324,7 +324,7 @@ impl CheckpointSink for Sink {
                     Ok(None) => refused.push(identity.owner),
                     Err(JournalError::Failed(reason)) => return Err(reason),
                     Err(error) => {
-                        let (topic, partition) = (identity.topic_folder(), identity.partition);
+                        let (topic, partition) = (identity.topic_directory(), identity.partition);
                         tracing::error!(
                             "cannot write the checkpoint of partition {partition} of topic \
                              {topic}; its records stay in the write-ahead log: {error}"

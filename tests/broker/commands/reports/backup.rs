@@ -1,4 +1,4 @@
-//! The `backup` commands, with a folder as the bucket.
+//! The `backup` commands, with a directory as the bucket.
 
 use serde_json::{json, Value};
 
@@ -73,7 +73,7 @@ fn verify(site: &mut Site) {
         "url cluster_id oldest_point newest_point point time_ms partitions bytes verified_bytes damage",
     );
     assert!(whole["verified_bytes"].as_u64() >= Some(100_000) && whole["damage"] == json!([]));
-    let prefix = std::fs::read_dir(site.subject.folder.path().join("bucket")).unwrap().next();
+    let prefix = std::fs::read_dir(site.subject.directory.path().join("bucket")).unwrap().next();
     std::fs::remove_dir_all(prefix.unwrap().unwrap().path().join("packs")).unwrap();
     let damaged = site.json(&verify, 1);
     let orders = damaged["damage"].as_array().unwrap().iter().find(|it| it["topic"] == "orders");

@@ -10,13 +10,13 @@ use crate::support::eventually;
 /// Dropping it ends the command.
 pub struct Terminal {
     script: Child,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Terminal {
     pub fn run(command: &Command) -> Terminal {
-        let folder = tempfile::tempdir().unwrap();
-        let (result, screen) = (folder.path().join("result"), folder.path().join("screen"));
+        let directory = tempfile::tempdir().unwrap();
+        let (result, screen) = (directory.path().join("result"), directory.path().join("screen"));
         let words = std::iter::once(command.get_program()).chain(command.get_args());
         let words: String = words.map(|word| format!("'{}' ", word.display())).collect();
         let mut script = Command::new("script");
@@ -28,14 +28,15 @@ impl Terminal {
             };
         }
         script.env("TERM", "xterm").env("SHELL", "/bin/sh");
-        script.current_dir(command.get_current_dir().unwrap_or(folder.path()));
+        script.current_dir(command.get_current_dir().unwrap_or(directory.path()));
         script.stdin(Stdio::piped()).stdout(std::fs::File::create(screen).unwrap());
-        Terminal { script: script.spawn().expect("`script` is installed"), folder }
+        Terminal { script: script.spawn().expect("`script` is installed"), directory }
     }
 
     /// All that the terminal has been sent.
     pub fn screen(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(self.folder.path().join("screen")).unwrap()).into()
+        String::from_utf8_lossy(&std::fs::read(self.directory.path().join("screen")).unwrap())
+            .into()
     }
 
     pub fn wait_for(&mut self, text: &str) {
@@ -55,7 +56,8 @@ impl Terminal {
     pub fn result(&mut self) -> Value {
         eventually("the command ends", || self.script.try_wait().unwrap().is_some());
         assert!(self.script.wait().unwrap().success(), "{}", self.screen());
-        serde_json::from_slice(&std::fs::read(self.folder.path().join("result")).unwrap()).unwrap()
+        serde_json::from_slice(&std::fs::read(self.directory.path().join("result")).unwrap())
+            .unwrap()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Runs the sections that are written as text, in the folder `cases`. Each line is one request:
+//! Runs the sections that are written as text, in the directory `cases`. Each line is one request:
 //!
 //! `COMMAND [WORD…] [NAME=VALUE…] [=> CODE] [until [!]FIELD=VALUE]`
 //!

@@ -27,7 +27,7 @@ use crate::pair::Pair;
 pub(super) fn script(pair: &mut Pair) {
     create(pair, "ad", 2, &[("retention.ms", "-1")]);
     produce(pair, "a record", "ad", Batch::of(&["x"], T0).bytes());
-    folders(pair);
+    directories(pair);
     quorum(pair);
     elections(pair);
     reassignments(pair);
@@ -38,7 +38,7 @@ pub(super) fn script(pair: &mut Pair) {
     brokers_and_features(pair);
 }
 
-fn folders(pair: &mut Pair) {
+fn directories(pair: &mut Pair) {
     use describe_log_dirs_request::DescribableLogDirTopic;
     let asking = |topics: &[(&str, &[i32])]| {
         let topic = |(name, partitions): &(&str, &[i32])| {

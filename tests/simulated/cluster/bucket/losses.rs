@@ -18,8 +18,8 @@ impl Site {
         self.ask(move |client| async move { client.set(1, topic, key, value).await });
     }
 
-    fn remove(&self, folders: &[&str]) {
-        folders
+    fn remove(&self, directories: &[&str]) {
+        directories
             .iter()
             .flat_map(|it| self.keys_in(it))
             .for_each(|key| self.bucket.tamper(&key, None));
@@ -49,13 +49,13 @@ fn records_leave_the_disk_only_after_a_lost_segment_is_uploaded_again() {
 
 #[test]
 fn the_scrub_uploads_again_whatever_the_disk_has() {
-    for folder in ["segments/", "packs/", "manifests/", "metadata/"] {
+    for directory in ["segments/", "packs/", "manifests/", "metadata/"] {
         let site = with_topics(Plan::new(1, 1, None));
         site.configure(TIERED, "local.retention.ms", "600000");
         site.wait(18);
         site.write_more(3);
         site.await_backup().unwrap();
-        site.remove(&[folder]);
+        site.remove(&[directory]);
         site.wait(45);
         site.restored_whole().unwrap().compare(TIERED).unwrap();
     }
@@ -80,11 +80,11 @@ fn the_loss_of_an_only_copy_is_reported_until_it_is_put_back() {
 
 #[test]
 fn no_point_is_consistent_while_a_loss_lasts_whoever_leads() {
-    for (nodes, folder) in [(1, "segments/"), (1, "manifests/"), (3, "segments/")] {
+    for (nodes, directory) in [(1, "segments/"), (1, "manifests/"), (3, "segments/")] {
         let site = with_topics(Plan::new(1, nodes, None));
         site.fill().unwrap();
         let objects = site.bucket.objects();
-        site.remove(&[folder]);
+        site.remove(&[directory]);
         site.await_status("has lost the only copy of offsets");
         let consistent = || points(&site.bucket).last().unwrap().consistent;
         let before = consistent();
@@ -94,7 +94,7 @@ fn no_point_is_consistent_while_a_loss_lasts_whoever_leads() {
             site.stage.cluster.revive(node);
             site.wait(5);
         }
-        assert_eq!(consistent(), before, "{nodes} nodes without {folder}");
+        assert_eq!(consistent(), before, "{nodes} nodes without {directory}");
         site.await_status("has lost the only copy of offsets");
         // A new leader has no fault to check again, only the stored offsets.
         (1..=nodes).for_each(|node| site.stage.cluster.crash(node, CrashKind::Kill));

@@ -89,8 +89,8 @@ impl Site {
         })
     }
 
-    pub(super) fn keys_in(&self, folder: &str) -> Vec<String> {
-        self.bucket.objects().into_keys().filter(|key| key.starts_with(folder)).collect()
+    pub(super) fn keys_in(&self, directory: &str) -> Vec<String> {
+        self.bucket.objects().into_keys().filter(|key| key.starts_with(directory)).collect()
     }
 }
 
@@ -220,8 +220,8 @@ fn a_deleted_topic_comes_back_and_nothing_is_left_of_it_in_the_end() {
         }
     });
     site.wait(2 * site.plan.history.as_secs());
-    for folder in ["segments/", "manifests/", "packs/"] {
-        assert_eq!(site.keys_in(folder), [""; 0]);
+    for directory in ["segments/", "manifests/", "packs/"] {
+        assert_eq!(site.keys_in(directory), [""; 0]);
     }
     assert_eq!(site.keys_in("metadata/").len(), 1);
     assert!(site.keys_in("points/").len() < 500);

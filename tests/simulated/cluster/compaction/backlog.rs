@@ -183,8 +183,8 @@ fn a_hanging_disk_stops_no_compaction_on_another() {
     let is_on_second = |partition: &usize| {
         let segments =
             second.files().into_iter().filter(|it| it.extension() == Some("log".as_ref()));
-        let mut folders = segments.filter_map(|it| Some(it.parent()?.parent()?.to_owned()));
-        folders.any(|it| it.ends_with(partition.to_string()))
+        let mut directories = segments.filter_map(|it| Some(it.parent()?.parent()?.to_owned()));
+        directories.any(|it| it.ends_with(partition.to_string()))
     };
     let hanging = (1..6).find(is_on_second).unwrap();
     let healthy = (hanging..6).find(|it| !is_on_second(it)).unwrap();

@@ -105,7 +105,7 @@ impl Operator {
         let second = || cluster.world.disk_at(cluster.node(node), SECOND_DISK);
         let directories = || {
             let layout = cluster.disk(node).read_file("/data/layout")?;
-            Some(wal::layout::Layout::parse(&layout).ok()?.folders)
+            Some(wal::layout::Layout::parse(&layout).ok()?.directories)
         };
         let known_directories = directories();
         let first = (!is_second).then(|| cluster.wipe(node));

@@ -72,11 +72,11 @@ impl Operator {
         let is_tiered = |key: &str| {
             key.starts_with("segments/") && String::from_utf8_lossy(&objects[key]).contains(SIGN)
         };
-        let folder = ["segments/", "packs/", "metadata/", "points/", "tiered", "tiered"]
+        let directory = ["segments/", "packs/", "metadata/", "points/", "tiered", "tiered"]
             [self.stage.below(0, 5) as usize];
         let keys = objects
             .keys()
-            .filter(|key| key.starts_with(folder) || (folder == "tiered" && is_tiered(key)));
+            .filter(|key| key.starts_with(directory) || (directory == "tiered" && is_tiered(key)));
         let Some(key) = self.pick(&keys.rev().take(2).collect::<Vec<_>>()) else { return };
         let head =
             ObjectKind::Segment.open(&objects[key]).and_then(|(head, _)| SegmentHead::decode(head));

@@ -93,7 +93,7 @@ struct Settings {
     joins: BTreeSet<usize>,
     /// Of the nodes that have moved.
     hosts: BTreeMap<usize, String>,
-    /// A node that was removed is started again with its data folder.
+    /// A node that was removed is started again with its data directory.
     are_pods: bool,
     has_second_disk: bool,
     /// The number of racks. With none, each node has a rack of its own.

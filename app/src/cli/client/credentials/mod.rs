@@ -35,10 +35,10 @@ pub(crate) static PROPERTIES: OnceLock<Properties> = OnceLock::new();
 /// The brokers of a file. The failure says why it may be meant to name some, and matters only if nothing else does.
 pub(crate) type Brokers = Result<Option<String>, Failure>;
 
-/// Reads the file for all connections of this process. A relative path in it starts at `folder`, or else at the
-/// file's own folder.
-pub(crate) fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
-    let set = Properties::read(file, folder)?;
+/// Reads the file for all connections of this process. A relative path in it starts at `directory`, or else at the
+/// file's own directory.
+pub(crate) fn load(file: &Path, directory: &Path) -> Result<Brokers, Failure> {
+    let set = Properties::read(file, directory)?;
     let (credentials, brokers) = set.for_brokers()?;
     PROPERTIES.get_or_init(|| set);
     CREDENTIALS.get_or_init(|| Arc::new(credentials));
@@ -46,8 +46,8 @@ pub(crate) fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
 }
 
 /// The same for a second cluster.
-pub(crate) fn read(file: &Path, folder: &Path) -> Result<(Credentials, Brokers), Failure> {
-    Properties::read(file, folder)?.for_brokers()
+pub(crate) fn read(file: &Path, directory: &Path) -> Result<(Credentials, Brokers), Failure> {
+    Properties::read(file, directory)?.for_brokers()
 }
 
 /// Those of the file, or none.
@@ -62,16 +62,16 @@ pub(crate) struct Properties {
     /// By line: why a variable cannot be resolved. That matters only if the property is used.
     unresolved: BTreeMap<usize, String>,
     pub(crate) file: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Properties {
-    pub(crate) fn read(file: &Path, folder: &Path) -> Result<Properties, Failure> {
+    pub(crate) fn read(file: &Path, directory: &Path) -> Result<Properties, Failure> {
         let empty = Properties {
             all: Vec::new(),
             unresolved: BTreeMap::new(),
             file: file.into(),
-            folder: folder.into(),
+            directory: directory.into(),
         };
         let bytes = text::bytes(file).map_err(|error| empty.wrong(error.to_string()))?;
         let written = properties::parse(&bytes);
@@ -202,7 +202,8 @@ impl Properties {
 
     fn located(&self, written: &str) -> PathBuf {
         let named = path::meant(written);
-        let (first, beside) = (self.folder.join(&named), self.file.with_file_name("").join(&named));
+        let (first, beside) =
+            (self.directory.join(&named), self.file.with_file_name("").join(&named));
         if !first.exists() && beside.exists() {
             beside
         } else {

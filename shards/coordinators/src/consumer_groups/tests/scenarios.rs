@@ -19,9 +19,9 @@ const UUID_STEM: &str = "00000000-0000-4000-8000-0000000000";
 
 #[test]
 fn scenarios() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/consumer_groups/testdata");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/consumer_groups/testdata");
     let mut files: Vec<PathBuf> =
-        std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+        std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     assert!(!files.is_empty());
     for file in files {

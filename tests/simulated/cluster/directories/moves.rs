@@ -178,7 +178,8 @@ fn a_crash_at_any_step_of_a_move_loses_nothing() {
                 cluster.world.crash_at_disk_operation(cluster.node(1), u64::MAX, kind);
                 cluster.crash(1, kind);
             }
-            let has = |folder: &str| files(&cluster).iter().flatten().any(|part| part == folder);
+            let has =
+                |directory: &str| files(&cluster).iter().flatten().any(|part| part == directory);
             committed += usize::from(has("0.old") && has("0.future"));
             cluster.restart_until(1, 1 + cluster.world.random() % 120, CrashKind::PowerCut);
             cluster.revive(1);

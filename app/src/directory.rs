@@ -1,7 +1,7 @@
-//! The lock on the data folder: only one process can use it at a time.
+//! The lock on the data directory: only one process can use it at a time.
 //!
-//! There are two locks (`flock`): one on the folder itself, which deleting its files does not release,
-//! and one on the file `lock` in it, for file systems that cannot lock folders. The kernel releases both
+//! There are two locks (`flock`): one on the directory itself, which deleting its files does not release,
+//! and one on the file `lock` in it, for file systems that cannot lock directories. The kernel releases both
 //! when the process ends, even if its last writes are still on their way to the disk; so the next owner
 //! waits for those before it does anything else.
 //! The text of the file names the owner; it remains when the process ends and proves nothing.
@@ -20,7 +20,10 @@ use rt::uring;
 use crate::failure::{Exit, Failure};
 use crate::further_folders;
 
-/// The name of the lock file in the data folder.
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_server::folder";
+
+/// The name of the lock file in the data directory.
 const LOCK_FILE: &str = "lock";
 /// The longest text that is read from it; the text that is written is far shorter.
 const OWNER_MAX_BYTES: u64 = 1024;
@@ -31,26 +34,26 @@ const LOCKED_LIMIT: Duration = Duration::from_secs(10);
 const SILENT_LIMIT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The folder belongs to this process until this is dropped and all shards have ended.
+/// The directory belongs to this process until this is dropped and all shards have ended.
 #[derive(Debug)]
-pub(crate) struct DataFolder {
-    _folder: Option<File>,
+pub(crate) struct DataDirectory {
+    _directory: Option<File>,
     _file: File,
 }
 
-impl DataFolder {
-    /// Creates the folder if it is missing, and locks it. Call this before shards are started.
-    fn claim(path: &Path) -> Result<DataFolder, Failure> {
-        DataFolder::claim_within(path, LOCKED_LIMIT)
+impl DataDirectory {
+    /// Creates the directory if it is missing, and locks it. Call this before shards are started.
+    fn claim(path: &Path) -> Result<DataDirectory, Failure> {
+        DataDirectory::claim_within(path, LOCKED_LIMIT)
     }
 
-    /// Claims the data folder and the further ones.
-    pub(crate) fn claim_all(first: &Path, more: &[PathBuf]) -> Result<Vec<DataFolder>, Failure> {
+    /// Claims the data directory and the further ones.
+    pub(crate) fn claim_all(first: &Path, more: &[PathBuf]) -> Result<Vec<DataDirectory>, Failure> {
         further_folders::check_places(first, more)?;
         [first]
             .into_iter()
             .chain(more.iter().map(PathBuf::as_path))
-            .map(DataFolder::claim)
+            .map(DataDirectory::claim)
             .collect()
     }
 
@@ -68,13 +71,13 @@ impl DataFolder {
         }
     }
 
-    fn claim_within(path: &Path, limit: Duration) -> Result<DataFolder, Failure> {
+    fn claim_within(path: &Path, limit: Duration) -> Result<DataDirectory, Failure> {
         let unusable = |(what, error)| unusable(path, what, &error);
         uring::create_dir(path).map_err(|error| unusable(("cannot be created", error)))?;
         let begin = Instant::now();
         let mut logged = false;
         loop {
-            if let Some(claim) = DataFolder::try_claim(path).map_err(unusable)? {
+            if let Some(claim) = DataDirectory::try_claim(path).map_err(unusable)? {
                 let waited = wait_for_last_writes(path);
                 waited.map_err(|error| unusable(("cannot be searched", error)))?;
                 return Ok(claim);
@@ -82,14 +85,14 @@ impl DataFolder {
             let owner = Owner::of(path);
             if owner.runs() {
                 let message = format!("data directory {} is in use by {owner}", path.display());
-                return Err(Failure::new(Exit::DataFolder, message)
+                return Err(Failure::new(Exit::DataDirectory, message)
                     .hint("stop that process, or name another directory with --data-dir"));
             }
             if begin.elapsed() >= limit {
                 return Err(still_locked(path, &owner));
             }
             if begin.elapsed() >= SILENT_LIMIT && !std::mem::replace(&mut logged, true) {
-                tracing::warn!(
+                tracing::warn!(target: LOG_TARGET,
                     "the data directory is still locked by {owner}; waiting for that process to end"
                 );
             }
@@ -98,10 +101,10 @@ impl DataFolder {
     }
 
     /// `None` if another process holds one of the locks.
-    fn try_claim(path: &Path) -> Result<Option<DataFolder>, (&'static str, io::Error)> {
-        let folder = File::open(path).map_err(|error| ("cannot be opened", error))?;
-        let folder = match folder.try_lock() {
-            Ok(()) => Some(folder),
+    fn try_claim(path: &Path) -> Result<Option<DataDirectory>, (&'static str, io::Error)> {
+        let directory = File::open(path).map_err(|error| ("cannot be opened", error))?;
+        let directory = match directory.try_lock() {
+            Ok(()) => Some(directory),
             Err(TryLockError::WouldBlock) => return Ok(None),
             // NFS can only lock files that are open for writing.
             Err(TryLockError::Error(_)) => None,
@@ -119,14 +122,17 @@ impl DataFolder {
         text.set_len(0)
             .and_then(|()| text.write_all(Owner::this().as_bytes()))
             .map_err(|error| ("the lock file cannot be written", error))?;
-        Ok(Some(DataFolder { _folder: folder, _file: file }))
+        Ok(Some(DataDirectory { _directory: directory, _file: file }))
     }
 }
 
 fn unusable(path: &Path, what: &str, error: &io::Error) -> Failure {
     let reason = explained(error, &path.join(LOCK_FILE));
-    Failure::new(Exit::DataFolder, format!("data directory {}: {what}: {reason}", path.display()))
-        .hint(remedy(path, error.kind(), crate::host::is_systemd_service()))
+    Failure::new(
+        Exit::DataDirectory,
+        format!("data directory {}: {what}: {reason}", path.display()),
+    )
+    .hint(remedy(path, error.kind(), crate::host::is_systemd_service()))
 }
 
 /// An error of the standard library, with the owner of `path` if it reports a denied access.
@@ -137,7 +143,7 @@ pub(crate) fn explained(error: &io::Error, path: &Path) -> String {
     }
 }
 
-/// What to do about a folder that cannot be claimed after an error of this kind.
+/// What to do about a directory that cannot be claimed after an error of this kind.
 pub(crate) fn remedy(path: &Path, kind: ErrorKind, is_service: bool) -> String {
     let path = path.display();
     match kind {
@@ -155,10 +161,10 @@ pub(crate) fn remedy(path: &Path, kind: ErrorKind, is_service: bool) -> String {
 /// Waits for the last writes of a killed process, for as long as the disk takes, and says so.
 fn wait_for_last_writes(path: &Path) -> io::Result<()> {
     let (sender, receiver) = mpsc::channel();
-    let folder = path.to_owned();
-    thread::spawn(move || sender.send(uring::wait_for_writes_below(&folder)));
+    let directory = path.to_owned();
+    thread::spawn(move || sender.send(uring::wait_for_writes_below(&directory)));
     let waited = receiver.recv_timeout(SILENT_LIMIT).or_else(|_| {
-        tracing::warn!(
+        tracing::warn!(target: LOG_TARGET,
             "waiting until the disk has finished the last writes of the process that used the data \
              directory before"
         );
@@ -183,10 +189,10 @@ impl Owner {
         format!("process {process} on {host}, chronik-server {version}\n")
     }
 
-    fn of(folder: &Path) -> Owner {
+    fn of(directory: &Path) -> Owner {
         let mut text = String::new();
         // Unreadable or half written: the text is only used for messages and to decide about waiting.
-        let _ = File::open(folder.join(LOCK_FILE))
+        let _ = File::open(directory.join(LOCK_FILE))
             .and_then(|file| file.take(OWNER_MAX_BYTES).read_to_string(&mut text));
         Owner(text.trim().to_owned())
     }
@@ -219,7 +225,7 @@ impl fmt::Display for Owner {
     }
 }
 
-/// The exit code is not that of an unusable data folder, because a later start may succeed:
+/// The exit code is not that of an unusable data directory, because a later start may succeed:
 /// `deploy/chronik.service` does not restart after that code.
 fn still_locked(path: &Path, owner: &Owner) -> Failure {
     let detail = match owner.0.as_str() {
@@ -240,27 +246,27 @@ mod tests {
     use super::*;
 
     fn refused(path: &Path) -> Failure {
-        DataFolder::claim_within(path, Duration::ZERO).unwrap_err()
+        DataDirectory::claim_within(path, Duration::ZERO).unwrap_err()
     }
 
     #[test]
-    fn a_folder_is_claimed_once_and_free_again_when_its_owner_is_gone() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("new/data");
-        let claim = DataFolder::claim(&path).unwrap();
+    fn a_directory_is_claimed_once_and_free_again_when_its_owner_is_gone() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("new/data");
+        let claim = DataDirectory::claim(&path).unwrap();
         let owner = format!("locked by process {} on", std::process::id());
         assert!(refused(&path).message.contains(&owner), "{}", refused(&path));
         drop(claim);
-        DataFolder::claim(&path).unwrap();
+        DataDirectory::claim(&path).unwrap();
     }
 
     #[test]
-    fn deleting_the_lock_file_does_not_release_the_folder() {
-        let folder = tempfile::tempdir().unwrap();
-        let _claim = DataFolder::claim(folder.path()).unwrap();
-        fs::remove_file(folder.path().join(LOCK_FILE)).unwrap();
-        assert!(refused(folder.path()).message.contains("locked by another process"));
-        assert!(!folder.path().join(LOCK_FILE).exists(), "a refused start changes nothing");
+    fn deleting_the_lock_file_does_not_release_the_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let _claim = DataDirectory::claim(directory.path()).unwrap();
+        fs::remove_file(directory.path().join(LOCK_FILE)).unwrap();
+        assert!(refused(directory.path()).message.contains("locked by another process"));
+        assert!(!directory.path().join(LOCK_FILE).exists(), "a refused start changes nothing");
     }
 
     #[test]
@@ -273,10 +279,10 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_cannot_be_made_is_named() {
+    fn a_directory_that_cannot_be_made_is_named() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let refused = DataFolder::claim(&file.path().join("data")).unwrap_err();
-        assert_eq!(refused.exit, Exit::DataFolder);
+        let refused = DataDirectory::claim(&file.path().join("data")).unwrap_err();
+        assert_eq!(refused.exit, Exit::DataDirectory);
         assert!(refused.message.contains("cannot be created"), "{refused}");
     }
 }

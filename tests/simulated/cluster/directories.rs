@@ -1,4 +1,4 @@
-//! A node gets further data folders, and loses its power or its process at any moment of that start.
+//! A node gets further data directories, and loses its power or its process at any moment of that start.
 
 mod moves;
 mod offline;
@@ -26,7 +26,7 @@ async fn write(client: &ClusterClient, topic: &str, offset: i64) {
 }
 
 #[test]
-fn folders_are_added_whatever_interrupts_that() {
+fn directories_are_added_whatever_interrupts_that() {
     for_seeds(6, |seed| {
         let more = Rc::new(Cell::new(seed % 2));
         let count = more.clone();

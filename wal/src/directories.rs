@@ -1,31 +1,31 @@
-//! The data folders of a node. The first one has the layout, the identity and the metadata. Further
+//! The data directories of a node. The first one has the layout, the identity and the metadata. Further
 //! ones have only logs and segments, and a file `folder` that says whose they are.
 //!
-//! A folder that is missing must never look empty: its replicas would begin again without their
-//! votes and records. So the layout counts the folders and has a checksum of their ids, and nothing
+//! A directory that is missing must never look empty: its replicas would begin again without their
+//! votes and records. So the layout counts the directories and has a checksum of their ids, and nothing
 //! is opened unless exactly these are there, or are known to be offline ([`crate::offline`]). Their
 //! paths are stored nowhere, and may change.
-//! FORMAT.md, "Further data folders".
+//! FORMAT.md, "Further data directories".
 
 use std::path::PathBuf;
 
 use rt::{Dir, Shard, ShardId};
 
 use crate::ages;
-use crate::layout::{from_hyphens, hyphens, Layout, LayoutError, LAYOUT_FILE, WAL_FOLDER};
+use crate::layout::{from_hyphens, hyphens, Layout, LayoutError, LAYOUT_FILE, WAL_DIRECTORY};
 use crate::offline::{self, Substitute, Successor, REPLACE_FILE};
 
-/// The file that marks a further data folder.
+/// The file that marks a further data directory.
 pub const MARK_FILE: &str = "folder";
-/// The folder of the segments within each data folder.
-pub const TOPICS_FOLDER: &str = "topics";
-/// The most data folders of a node.
-pub const FOLDERS_MAX: usize = 64;
+/// The directory of the segments within each data directory.
+pub const TOPICS_DIRECTORY: &str = "topics";
+/// The most data directories of a node.
+pub const DIRECTORIES_MAX: usize = 64;
 const FIRST_LINE: &str = "chronik folder 1";
 
-/// Why the folders are not those of the node. Nothing has been changed.
+/// Why the directories are not those of the node. Nothing has been changed.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderError {
+pub enum DirectoryError {
     #[error(
         "this node has {count} data directories, and number {number} of the further ones is missing: mount its disk, and \
          name it in more_data_dirs. If the disk has failed, also name it in offline_data_dirs to start without it"
@@ -72,21 +72,21 @@ pub enum FolderError {
     CannotReturn(PathBuf, String),
 }
 
-/// The open data folders: those of the layout by their numbers, then those that are to be added. A substitute has
+/// The open data directories: those of the layout by their numbers, then those that are to be added. A substitute has
 /// the place of an offline one.
 #[derive(Clone)]
-pub struct Folders {
+pub struct Directories {
     dirs: Vec<Dir>,
     pub(crate) substitutes: Vec<Substitute>,
 }
 
-impl From<&Dir> for Folders {
-    fn from(data: &Dir) -> Folders {
-        Folders { dirs: vec![data.clone()], substitutes: Vec::new() }
+impl From<&Dir> for Directories {
+    fn from(data: &Dir) -> Directories {
+        Directories { dirs: vec![data.clone()], substitutes: Vec::new() }
     }
 }
 
-/// The further folders that a node is given, by their role.
+/// The further directories that a node is given, by their role.
 #[derive(Default)]
 struct Given {
     used: Vec<(Mark, Dir)>,
@@ -96,20 +96,20 @@ struct Given {
 }
 
 impl Given {
-    /// Gives the substitutes their originals, if those are among the folders.
+    /// Gives the substitutes their originals, if those are among the directories.
     async fn sort(
         shard: &Shard,
         layout: Option<Layout>,
         more: &[PathBuf],
         substitutes: &mut [Substitute],
     ) -> Result<Given, LayoutError> {
-        let (count, mut given) = (layout.map_or(1, |layout| layout.folders), Given::default());
+        let (count, mut given) = (layout.map_or(1, |layout| layout.directories), Given::default());
         let mut not_empty = None;
         for path in more {
             let dir = shard.open_dir(path).await?;
             let mark = Mark::read(&dir).await?;
             if mark.is_some_and(|mark| layout.is_none_or(|layout| layout.node != mark.node)) {
-                return Err(FolderError::Foreign(path.clone()).into());
+                return Err(DirectoryError::Foreign(path.clone()).into());
             }
             let substitute =
                 substitutes.iter_mut().find(|it| mark.is_some_and(|mark| mark.number == it.number));
@@ -118,14 +118,14 @@ impl Given {
                 (_, Some(substitute)) if substitute.is_current(&dir).await? => {
                     if let Some(other) = substitute.original() {
                         return Err(
-                            FolderError::Twice(other.path().to_owned(), path.clone()).into()
+                            DirectoryError::Twice(other.path().to_owned(), path.clone()).into()
                         );
                     }
                     substitute.successor = Some(Successor::Original(dir));
                 }
                 (_, Some(_)) if has_data => {
                     let reason = "it is an older copy".to_owned();
-                    return Err(FolderError::CannotReturn(path.clone(), reason).into());
+                    return Err(DirectoryError::CannotReturn(path.clone(), reason).into());
                 }
                 (Some(mark), None) if mark.number < count => given.used.push((mark, dir)),
                 _ if has_data => not_empty = not_empty.or(Some(path.clone())),
@@ -137,9 +137,9 @@ impl Given {
         if let Some(pair) = given.used.windows(2).find(|pair| pair[0].0.number == pair[1].0.number)
         {
             let path = |at: usize| pair[at].1.path().to_owned();
-            return Err(FolderError::Twice(path(0), path(1)).into());
+            return Err(DirectoryError::Twice(path(0), path(1)).into());
         }
-        not_empty.map_or(Ok(given), |path| Err(FolderError::NotEmpty(path).into()))
+        not_empty.map_or(Ok(given), |path| Err(DirectoryError::NotEmpty(path).into()))
     }
 
     fn used(&self, number: u16) -> Option<&Dir> {
@@ -147,21 +147,25 @@ impl Given {
     }
 }
 
-impl Folders {
-    /// Checks that `data` and the folders at `more` are all of one node's. Changes nothing.
-    pub async fn find(shard: &Shard, data: &Dir, more: &[PathBuf]) -> Result<Folders, LayoutError> {
-        Folders::assemble(shard, data, more, None).await
+impl Directories {
+    /// Checks that `data` and the directories at `more` are all of one node's. Changes nothing.
+    pub async fn find(
+        shard: &Shard,
+        data: &Dir,
+        more: &[PathBuf],
+    ) -> Result<Directories, LayoutError> {
+        Directories::assemble(shard, data, more, None).await
     }
 
-    /// The same for a start, for which the `offline` further folders that `more` leaves out are unusable. Gives
+    /// The same for a start, for which the `offline` further directories that `more` leaves out are unusable. Gives
     /// those a substitute.
     pub async fn open(
         shard: &Shard,
         data: &Dir,
         more: &[PathBuf],
         offline: usize,
-    ) -> Result<Folders, LayoutError> {
-        Folders::assemble(shard, data, more, Some(offline)).await
+    ) -> Result<Directories, LayoutError> {
+        Directories::assemble(shard, data, more, Some(offline)).await
     }
 
     async fn assemble(
@@ -169,9 +173,9 @@ impl Folders {
         data: &Dir,
         more: &[PathBuf],
         offline: Option<usize>,
-    ) -> Result<Folders, LayoutError> {
+    ) -> Result<Directories, LayoutError> {
         if Mark::read(data).await.is_ok_and(|mark| mark.is_some()) {
-            return Err(FolderError::NotFirst(data.path().to_owned()).into());
+            return Err(DirectoryError::NotFirst(data.path().to_owned()).into());
         }
         let layout = Layout::load(data).await?;
         let mut substitutes = match &layout {
@@ -179,42 +183,45 @@ impl Folders {
             None => Vec::new(),
         };
         if offline.is_none() && !substitutes.is_empty() {
-            return Err(FolderError::Offline.into());
+            return Err(DirectoryError::Offline.into());
         }
         let mut given = Given::sort(shard, layout, more, &mut substitutes).await?;
-        let mut folders = Folders { dirs: vec![data.clone()], substitutes };
-        if let Some(layout) = layout.filter(|layout| layout.folders > 1) {
-            folders.add_used(&layout, &mut given, offline).await?;
+        let mut directories = Directories { dirs: vec![data.clone()], substitutes };
+        if let Some(layout) = layout.filter(|layout| layout.directories > 1) {
+            directories.add_used(&layout, &mut given, offline).await?;
         }
-        folders.dirs.extend(given.new.into_iter().chain(given.replacements));
-        Ok(folders)
+        directories.dirs.extend(given.new.into_iter().chain(given.replacements));
+        Ok(directories)
     }
 
-    /// Adds the further folders of the layout. Nothing is changed before all checks have passed.
+    /// Adds the further directories of the layout. Nothing is changed before all checks have passed.
     async fn add_used(
         &mut self,
         layout: &Layout,
         given: &mut Given,
         offline: Option<usize>,
     ) -> Result<(), LayoutError> {
-        let (data, count) = (self.first().clone(), layout.folders);
+        let (data, count) = (self.first().clone(), layout.directories);
         let returns = |number| self.substitute(number).is_some_and(|it| it.original().is_some());
         let absent = (1..count).filter(|number| given.used(*number).is_none() && !returns(*number));
         let absent: Vec<u16> = absent.collect();
         if absent.len() > offline.map_or(0, |offline| offline + given.replacements.len()) {
             let unexplained = absent.iter().find(|number| self.substitute(**number).is_none());
-            return Err(
-                FolderError::Missing { number: *unexplained.unwrap_or(&absent[0]), count }.into()
-            );
+            return Err(DirectoryError::Missing {
+                number: *unexplained.unwrap_or(&absent[0]),
+                count,
+            }
+            .into());
         }
         if let Some(dir) =
             given.replacements.first().filter(|_| absent.len() > given.replacements.len())
         {
-            return Err(FolderError::Ambiguous(dir.path().to_owned()).into());
+            return Err(DirectoryError::Ambiguous(dir.path().to_owned()).into());
         }
         let is_complete = given.used.len() + 1 == usize::from(count);
-        if is_complete && layout.folders_crc != crc_of(given.used.iter().map(|(mark, _)| mark)) {
-            return Err(FolderError::Replaced.into());
+        if is_complete && layout.directories_crc != crc_of(given.used.iter().map(|(mark, _)| mark))
+        {
+            return Err(DirectoryError::Replaced.into());
         }
         let used = given.used.iter().map(|(_, dir)| dir.clone());
         ages::newest(&[data.clone()].into_iter().chain(used).collect::<Vec<_>>()).await?;
@@ -237,18 +244,18 @@ impl Folders {
         self.substitutes.iter().find(|it| it.number == number)
     }
 
-    /// Whether an offline folder returns or is replaced, for which the generation must change.
+    /// Whether an offline directory returns or is replaced, for which the generation must change.
     pub fn has_successors(&self) -> bool {
         self.substitutes.iter().any(|it| it.successor.is_some())
     }
 
-    /// The folders that were offline and return.
+    /// The directories that were offline and return.
     pub fn returning(&self) -> impl Iterator<Item = &Dir> {
         self.substitutes.iter().filter_map(Substitute::original)
     }
 
-    /// The folders after the next change of the generation.
-    pub fn next(&self) -> Folders {
+    /// The directories after the next change of the generation.
+    pub fn next(&self) -> Directories {
         let mut next = self.clone();
         next.substitutes.retain(|it| match &it.successor {
             Some(Successor::Original(dir) | Successor::Replacement(dir)) => {
@@ -260,7 +267,7 @@ impl Folders {
         next
     }
 
-    /// All folders but the substitutes.
+    /// All directories but the substitutes.
     pub fn online(&self) -> Vec<Dir> {
         let numbered =
             (0..).zip(&self.dirs).filter(|(number, _)| self.substitute(*number).is_none());
@@ -271,7 +278,7 @@ impl Folders {
         offline::remove_obsolete(self.first(), &self.substitutes).await
     }
 
-    /// Whether `further` is marked as a folder of the node in `data`.
+    /// Whether `further` is marked as a directory of the node in `data`.
     pub async fn belongs_to(further: &Dir, data: &Dir) -> Result<bool, LayoutError> {
         let Some(mark) = Mark::read(further).await? else { return Ok(false) };
         Ok(data.exists(LAYOUT_FILE).await?
@@ -286,18 +293,18 @@ impl Folders {
         &self.dirs
     }
 
-    /// The folders that a layout uses.
-    pub fn of(&self, layout: &Layout) -> Result<&[Dir], FolderError> {
-        let (number, count) = (self.dirs.len() as u16, layout.folders);
-        self.dirs.get(..usize::from(count)).ok_or(FolderError::Missing { number, count })
+    /// The directories that a layout uses.
+    pub fn of(&self, layout: &Layout) -> Result<&[Dir], DirectoryError> {
+        let (number, count) = (self.dirs.len() as u16, layout.directories);
+        self.dirs.get(..usize::from(count)).ok_or(DirectoryError::Missing { number, count })
     }
 
-    /// The folder that has the log of a shard.
-    pub(crate) fn of_log(&self, layout: &Layout, shard: ShardId) -> Result<&Dir, FolderError> {
-        Ok(&self.of(layout)?[layout.folder_of(shard)])
+    /// The directory that has the log of a shard.
+    pub(crate) fn of_log(&self, layout: &Layout, shard: ShardId) -> Result<&Dir, DirectoryError> {
+        Ok(&self.of(layout)?[layout.directory_of(shard)])
     }
 
-    /// Marks the folders that `layout` does not use yet, durably. Returns the checksum for a layout with all of them.
+    /// Marks the directories that `layout` does not use yet, durably. Returns the checksum for a layout with all of them.
     pub(crate) async fn mark_new(
         &self,
         shard: &Shard,
@@ -309,29 +316,29 @@ impl Folders {
             if let Some(None) = successor {
                 continue;
             }
-            if number >= layout.folders
+            if number >= layout.directories
                 || matches!(successor, Some(Some(Successor::Replacement(_))))
             {
                 let mark = Mark { node: layout.node, number, id: shard.entropy() };
                 dir.replace(MARK_FILE, mark.render().as_bytes()).await?;
             }
-            if number >= layout.folders || successor.is_some() {
+            if number >= layout.directories || successor.is_some() {
                 ages::write(dir, ages::read(self.first()).await?).await?;
             }
             marks.push(
                 Mark::read(dir)
                     .await?
-                    .ok_or(FolderError::Missing { number, count: layout.folders })?,
+                    .ok_or(DirectoryError::Missing { number, count: layout.directories })?,
             );
         }
         Ok(crc_of(marks.iter()))
     }
 }
 
-/// Whether a folder has more than an interrupted attempt to add it leaves.
+/// Whether a directory has more than an interrupted attempt to add it leaves.
 async fn has_data(dir: &Dir, is_marked: bool) -> std::io::Result<bool> {
-    let has_logs = !is_marked && dir.exists(WAL_FOLDER).await?;
-    Ok(has_logs || dir.exists(TOPICS_FOLDER).await? || dir.exists(LAYOUT_FILE).await?)
+    let has_logs = !is_marked && dir.exists(WAL_DIRECTORY).await?;
+    Ok(has_logs || dir.exists(TOPICS_DIRECTORY).await? || dir.exists(LAYOUT_FILE).await?)
 }
 
 fn crc_of<'a>(marks: impl Iterator<Item = &'a Mark>) -> u32 {
@@ -354,7 +361,7 @@ impl Mark {
             return Ok(None);
         }
         let mark = Mark::parse(&String::from_utf8_lossy(&dir.read(MARK_FILE).await?));
-        Ok(Some(mark.ok_or_else(|| FolderError::Damaged(dir.path().join(MARK_FILE)))?))
+        Ok(Some(mark.ok_or_else(|| DirectoryError::Damaged(dir.path().join(MARK_FILE)))?))
     }
 
     fn render(&self) -> String {

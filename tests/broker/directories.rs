@@ -1,4 +1,4 @@
-//! A node with several data folders.
+//! A node with several data directories.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -24,7 +24,7 @@ struct Node {
 }
 
 impl Node {
-    /// A stopped node that began with one folder and now has three. Each partition has two records.
+    /// A stopped node that began with one directory and now has three. Each partition has two records.
     fn stopped() -> Node {
         let (mut broker, mut wire) = start(&["--shards", "2"], PARTITIONS);
         // These stay in the write-ahead log.
@@ -58,7 +58,7 @@ impl Node {
         (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     }
 
-    /// Starts it, and returns how many partitions each folder has.
+    /// Starts it, and returns how many partitions each directory has.
     fn serves_all(&mut self, names: &[&str], shards: &str) -> Vec<usize> {
         self.broker.restart_with(&["--shards", shards, "--more-data-dirs", &self.more(names)]);
         let mut wire = Wire::connect(self.broker.port());
@@ -75,8 +75,8 @@ impl Node {
     }
 }
 
-fn first_in(folder: &Path) -> PathBuf {
-    fs::read_dir(folder).unwrap().next().unwrap().unwrap().path()
+fn first_in(directory: &Path) -> PathBuf {
+    fs::read_dir(directory).unwrap().next().unwrap().unwrap().path()
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn new_partitions_join_their_wal_so_that_all_can_keep_its_files() {
 }
 
 #[test]
-fn replicas_move_to_another_folder_while_the_broker_runs() {
+fn replicas_move_to_another_directory_while_the_broker_runs() {
     let mut node = Node::stopped();
     node.broker.restart_with(&["--shards", "2", "--more-data-dirs", &node.more(&["a", "b"])]);
     let topic = AlterReplicaLogDirTopic::default()
@@ -135,7 +135,7 @@ fn replicas_move_to_another_folder_while_the_broker_runs() {
 }
 
 #[test]
-fn nothing_runs_without_one_of_the_folders_or_with_that_of_another_node() {
+fn nothing_runs_without_one_of_the_directories_or_with_that_of_another_node() {
     let (mut node, other) = (Node::stopped(), Node::stopped());
     fs::create_dir(node.disk("unmounted")).unwrap();
     fs::rename(other.disk("b"), node.disk("foreign")).unwrap();
@@ -168,7 +168,7 @@ fn nothing_runs_without_one_of_the_folders_or_with_that_of_another_node() {
 }
 
 #[test]
-fn the_process_goes_on_without_a_failed_folder_until_it_returns_or_is_replaced() {
+fn the_process_goes_on_without_a_failed_directory_until_it_returns_or_is_replaced() {
     let mut node = Node::stopped();
     let more = node.more(&["a", "b"]);
     let arguments = ["--shards", "2", "--more-data-dirs", &more];
@@ -286,7 +286,7 @@ fn directories_that_fail_in_turn_never_supersede_the_current_segments() {
 }
 
 #[test]
-fn an_older_copy_of_one_folder_is_refused() {
+fn an_older_copy_of_one_directory_is_refused() {
     let mut node = Node::stopped();
     let copy = std::process::Command::new("cp")
         .arg("-a")
@@ -300,7 +300,7 @@ fn an_older_copy_of_one_folder_is_refused() {
 }
 
 #[test]
-fn a_folder_without_room_is_not_added_and_doctor_says_so() {
+fn a_directory_without_room_is_not_added_and_doctor_says_so() {
     let mut node = Node::stopped();
     for command in ["doctor", "standalone --bind-addr 127.0.0.1 --kafka-port 0"] {
         let (exit, text) =
@@ -314,16 +314,19 @@ fn a_folder_without_room_is_not_added_and_doctor_says_so() {
 }
 
 #[test]
-fn a_file_names_the_folders_in_a_list_which_may_be_empty() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("chronik.toml");
-    ["a", "b"].iter().for_each(|name| fs::create_dir(folder.path().join(name)).unwrap());
+fn a_file_names_the_directories_in_a_list_which_may_be_empty() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("chronik.toml");
+    ["a", "b"].iter().for_each(|name| fs::create_dir(directory.path().join(name)).unwrap());
     for (value, is_valid) in [("[]", true), ("[\"a\", \"b\"]", true), ("[1, \"b\"]", false)] {
         fs::write(&file, format!("more_data_dirs = {value}\n")).unwrap();
         let check =
             "config check --config chronik.toml --wal-budget-bytes 64MiB --disk-reserve-bytes 0";
-        let output =
-            crate::support::chronik().args(check.split(' ')).current_dir(&folder).output().unwrap();
+        let output = crate::support::chronik()
+            .args(check.split(' '))
+            .current_dir(&directory)
+            .output()
+            .unwrap();
         assert_eq!(output.status.success(), is_valid, "{value}: {output:?}");
         assert!(!String::from_utf8_lossy(&output.stdout).contains("list or date"));
     }

@@ -1,4 +1,4 @@
-//! `doctor`, `inspect` and `repair` on the folder of a broker, before and after a segment is damaged.
+//! `doctor`, `inspect` and `repair` on the directory of a broker, before and after a segment is damaged.
 
 use serde_json::{json, Value};
 
@@ -8,7 +8,7 @@ use crate::cluster::growing::damage_segments;
 use crate::commands::printed;
 
 #[test]
-fn a_data_folder_is_checked_inspected_and_repaired() {
+fn a_data_directory_is_checked_inspected_and_repaired() {
     for is_secured in [false, true] {
         let mut site = Site::begin(is_secured, "");
         site.subject.broker.wait_until_ready();
@@ -23,30 +23,30 @@ fn a_data_folder_is_checked_inspected_and_repaired() {
         assert!(stopped["ready"] == false && stopped["problems"][0].is_string());
 
         let data = site.subject.broker.data_dir();
-        let folder = format!("--data-dir {}", data.display());
-        doctor(&site, &folder);
-        inspect(&site, &folder);
+        let directory = format!("--data-dir {}", data.display());
+        doctor(&site, &directory);
+        inspect(&site, &directory);
         assert_eq!(damage_segments(&data.join("topics")), 1);
-        let damaged = site.json(&format!("inspect segments {folder}"), 0);
+        let damaged = site.json(&format!("inspect segments {directory}"), 0);
         assert!(
             damaged["wal"].is_null() && damaged["segments"][0]["damage"][0].is_string(),
             "{damaged}"
         );
-        repair(&site, &folder);
+        repair(&site, &directory);
     }
 }
 
-fn doctor(site: &Site, folder: &str) {
-    let found = site.json(&format!("doctor {folder} --disk-reserve-bytes 0"), 0);
+fn doctor(site: &Site, directory: &str) {
+    let found = site.json(&format!("doctor {directory} --disk-reserve-bytes 0"), 0);
     assert_fields(&found, "checks failed warnings");
     assert_fields(&found["checks"][0], "check verdict found change");
-    let full = site.json(&format!("doctor {folder} --disk-reserve-bytes {}", i64::MAX), 3);
+    let full = site.json(&format!("doctor {directory} --disk-reserve-bytes {}", i64::MAX), 3);
     let failed = full["checks"].as_array().unwrap().iter().find(|it| it["verdict"] == "fail");
     assert!(full["failed"] == 1 && failed.unwrap()["check"] == "free space", "{full}");
 }
 
-fn inspect(site: &Site, folder: &str) {
-    let found = site.json(&format!("inspect --batches --records {folder}"), 0);
+fn inspect(site: &Site, directory: &str) {
+    let found = site.json(&format!("inspect --batches --records {directory}"), 0);
     let (metadata, segment) = (&found["metadata"], &found["segments"][0]);
     for (object, fields) in [
         (&found, "node metadata wal segments state_files kept_wal omitted_details"),
@@ -71,8 +71,8 @@ fn inspect(site: &Site, folder: &str) {
     assert_eq!(found["wal"][0]["damaged"], false);
 }
 
-fn repair(site: &Site, folder: &str) {
-    let unconfirmed = site.json(&format!("repair {folder}"), 1);
+fn repair(site: &Site, directory: &str) {
+    let unconfirmed = site.json(&format!("repair {directory}"), 1);
     assert_fields(
         &unconfirmed,
         "metadata partitions repaired damaged_files_in aborted_transactions",
@@ -85,7 +85,7 @@ fn repair(site: &Site, folder: &str) {
     );
 
     // Standard output is a file, and the terminal still shows what is at stake.
-    let mut terminal = Terminal::run(&site.command(&format!("repair {folder} --output json")));
+    let mut terminal = Terminal::run(&site.command(&format!("repair {directory} --output json")));
     terminal.wait_for("Repair 1 partition now? [y/N] ");
     assert!(terminal.screen().contains("lost:   offset"), "{}", terminal.screen());
     terminal.type_line("y");
@@ -93,5 +93,5 @@ fn repair(site: &Site, folder: &str) {
     assert_eq!(repaired["partitions"], unconfirmed["partitions"]);
     assert!(repaired["repaired"] == true && repaired["damaged_files_in"][0].is_string());
     let nothing = json!({ "metadata": Value::Null, "partitions": [], "repaired": false, "damaged_files_in": [], "aborted_transactions": [] });
-    assert_eq!(site.json(&format!("repair {folder}"), 0), nothing);
+    assert_eq!(site.json(&format!("repair {directory}"), 0), nothing);
 }

@@ -14,17 +14,17 @@ use crate::types::PartitionIdentity;
 type Key = ([u8; 16], i32);
 
 #[derive(Default)]
-pub(crate) struct FolderLocks {
+pub(crate) struct DirectoryLocks {
     held: RefCell<BTreeSet<Key>>,
     released: Notify,
 }
 
 pub(crate) struct Held<'a> {
-    locks: &'a FolderLocks,
+    locks: &'a DirectoryLocks,
     keys: BTreeSet<Key>,
 }
 
-impl FolderLocks {
+impl DirectoryLocks {
     /// Takes all the locks at once, and holds none while it waits.
     pub(crate) async fn acquire(&self, identities: &[PartitionIdentity]) -> Held<'_> {
         let keys = BTreeSet::from_iter(identities.iter().map(|it| (it.topic, it.partition)));

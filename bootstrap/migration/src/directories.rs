@@ -1,5 +1,5 @@
-//! The folders of partitions. The old release keeps the files of a partition in its folder; today they
-//! are in a folder of the replica within it.
+//! The directories of partitions. The old release keeps the files of a partition in its directory; today they
+//! are in a directory of the replica within it.
 //!
 //! Segments and indexes get a second name there, so nothing is copied. Maps are written anew.
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rt::{Dir, FileOptions, Shard};
 use shards::log::{BatchHead, LogCheckpoint, Offset, PartitionIdentity};
-use shards::storage::FOLDER;
+use shards::storage::DIRECTORY;
 use wal::{Index, Owner};
 
 use crate::checkpoint::{decode_log, Checkpoint};
@@ -19,12 +19,15 @@ use crate::metadata::Metadata;
 use crate::old_log::{Mark, OldLog};
 use crate::{map, producers};
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_migration::folders";
+
 /// So many partitions are worked on at once, because each waits for several syncs.
 const AT_ONCE: usize = 32;
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const BATCH_HEADER_BYTES: usize = 61;
 
-/// The folder at the end of a path, if it exists.
+/// The directory at the end of a path, if it exists.
 pub(crate) async fn existing(data: &Dir, path: &[&str]) -> io::Result<Option<Dir>> {
     let mut dir = data.clone();
     for name in path {
@@ -36,7 +39,7 @@ pub(crate) async fn existing(data: &Dir, path: &[&str]) -> io::Result<Option<Dir
     Ok(Some(dir))
 }
 
-/// Makes the new folder of every partition. Returns today's checkpoints of their replicas.
+/// Makes the new directory of every partition. Returns today's checkpoints of their replicas.
 pub(crate) async fn convert_all(
     shard: &Shard,
     data: &Dir,
@@ -82,7 +85,7 @@ async fn in_groups<T: 'static>(
         done.extend(results.into_iter().collect::<Result<Vec<T>, Cause>>()?);
         if shard.now() >= report_at || done.len() == all {
             report_at = shard.now() + REPORT_INTERVAL;
-            tracing::info!("migration: {} of {all} partitions {what}", done.len());
+            tracing::info!(target: LOG_TARGET, "migration: {} of {all} partitions {what}", done.len());
         }
     }
     Ok(done)
@@ -96,11 +99,11 @@ async fn convert(
     name: String,
 ) -> Result<Option<(Owner, Checkpoint)>, Cause> {
     let malformed = |error: Malformed| Cause::Malformed(name.clone(), error);
-    let path = [FOLDER, &identity.topic_folder(), &identity.partition_folder()];
+    let path = [DIRECTORY, &identity.topic_directory(), &identity.partition_directory()];
     let mut first_indexes = BTreeMap::new();
     if let Some(old) = existing(&data, &path).await? {
         first_indexes =
-            convert_files(&old, &old.make_subdir(&identity.replica_folder()).await?).await?;
+            convert_files(&old, &old.make_subdir(&identity.replica_directory()).await?).await?;
     }
     let Some(mark) = mark else { return Ok(None) };
     let mut checkpoint = Checkpoint::decode(&mark).map_err(malformed)?;
@@ -111,7 +114,7 @@ async fn convert(
     log.entries_start = entries_start(&log, &first_indexes);
     if let Some((name, bytes)) = producers::convert(&mut log, &identity).map_err(malformed)? {
         let mut dir = data.clone();
-        for name in path.into_iter().chain([identity.replica_folder().as_str()]) {
+        for name in path.into_iter().chain([identity.replica_directory().as_str()]) {
             dir = dir.make_subdir(name).await?;
         }
         dir.replace(&name, &bytes).await?;
@@ -127,7 +130,7 @@ fn entries_start(log: &LogCheckpoint, first_indexes: &BTreeMap<Offset, Index>) -
     first.map_or(log.flushed_index, |first| first.previous().min(log.flushed_index))
 }
 
-/// Fills the new folder, durably. Returns the first entry of each segment whose map can be read.
+/// Fills the new directory, durably. Returns the first entry of each segment whose map can be read.
 async fn convert_files(old: &Dir, new: &Dir) -> io::Result<BTreeMap<Offset, Index>> {
     let mut first_indexes = BTreeMap::new();
     for entry in old.list().await?.into_iter().filter(|entry| !entry.is_dir) {
@@ -165,7 +168,7 @@ async fn first_crc(dir: &Dir, name: &str) -> io::Result<u32> {
     Ok(BatchHead::parse(&header).map_or(0, |head| head.crc))
 }
 
-/// Refuses folders of replicas that no migration has made. They may be the only copy of their records.
+/// Refuses directories of replicas that no migration has made. They may be the only copy of their records.
 pub(crate) async fn require_old(data: &Dir) -> Result<(), Cause> {
     for partition in partitions(data).await? {
         if let Some(new) = partition.list().await?.iter().find(|entry| is_replica(entry)) {
@@ -180,14 +183,14 @@ fn is_replica(entry: &rt::DirEntry) -> bool {
     entry.is_dir && matches!(number, Some(Ok(_)))
 }
 
-/// One of the two layouts of a partition's folder.
+/// One of the two layouts of a partition's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Which {
     Old,
     New,
 }
 
-/// Removes the files of one layout from all partitions, durably. A copy of a data folder that was made during a
+/// Removes the files of one layout from all partitions, durably. A copy of a data directory that was made during a
 /// migration may have segments in one layout only. Those are never removed.
 pub(crate) async fn remove(shard: &Shard, data: &Dir, which: Which) -> Result<(), Cause> {
     let clear = move |partition: Dir| async move {
@@ -230,15 +233,15 @@ pub(crate) async fn remove(shard: &Shard, data: &Dir, which: Which) -> Result<()
     in_groups(shard, work, what).await.map(drop)
 }
 
-/// The folders of all partitions, also of deleted topics.
+/// The directories of all partitions, also of deleted topics.
 async fn partitions(data: &Dir) -> io::Result<Vec<Dir>> {
-    let mut found = Vec::from_iter(existing(data, &[FOLDER]).await?);
+    let mut found = Vec::from_iter(existing(data, &[DIRECTORY]).await?);
     for _topics_then_partitions in 0..2 {
         for dir in std::mem::take(&mut found) {
-            // A symbolic link to a folder is not listed as one.
+            // A symbolic link to a directory is not listed as one.
             for entry in dir.list().await? {
                 match dir.open_subdir(&entry.name).await {
-                    Ok(folder) => found.push(folder),
+                    Ok(directory) => found.push(directory),
                     Err(_) if !entry.is_dir => {}
                     Err(error) => return Err(error),
                 }
