@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 use rt::uring;
 
+use crate::additional_directories;
 use crate::failure::{Exit, Failure};
-use crate::further_folders;
 
 /// Log filters of users name this target.
 const LOG_TARGET: &str = "chronik_server::folder";
@@ -47,9 +47,9 @@ impl DataDirectory {
         DataDirectory::claim_within(path, LOCKED_LIMIT)
     }
 
-    /// Claims the data directory and the further ones.
+    /// Claims the data directory and the additional ones.
     pub(crate) fn claim_all(first: &Path, more: &[PathBuf]) -> Result<Vec<DataDirectory>, Failure> {
-        further_folders::check_places(first, more)?;
+        additional_directories::check_places(first, more)?;
         [first]
             .into_iter()
             .chain(more.iter().map(PathBuf::as_path))

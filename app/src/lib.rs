@@ -4,13 +4,13 @@
 //! line, the configuration, exit codes. None of it serves a client, so release builds optimise it
 //! for size. Work for each record belongs in another crate, such as `net/record-text`.
 
+mod additional_directories;
 mod audit_log;
 mod cli;
 mod closed_output;
 mod config;
 mod directory;
 mod failure;
-mod further_folders;
 mod host;
 mod input;
 mod late_mounts;

@@ -104,7 +104,7 @@ pub(crate) fn leave_out_unusable(config: &mut Config, how: Probe) {
 }
 
 /// Unless a directory is offline already, only a faulty device counts. A directory that is merely missing or
-/// read-only stops the start, because a mistake is the likelier cause. A denied access takes no further one offline.
+/// read-only stops the start, because a mistake is the likelier cause. A denied access takes no additional directory offline.
 fn is_obstacle(error: &io::Error, is_degraded: bool, were_all_offline: bool) -> bool {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => false,

@@ -36,7 +36,7 @@ pub(crate) async fn note_removal(shard: &Shard, data: &Dir) -> io::Result<()> {
     data.replace(REMOVED, directory.as_bytes()).await
 }
 
-/// Sets the data aside if the node was removed, also that in the further data directories.
+/// Sets the data aside if the node was removed, also that in the additional data directories.
 pub(crate) async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     set_aside_returned(data, more).await?;
     if !data.exists(REMOVED).await? {
@@ -44,9 +44,11 @@ pub(crate) async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     }
     let name = String::from_utf8_lossy(&data.read(REMOVED).await?).into_owned();
     let (mut own, mut places) = (Vec::new(), Vec::new());
-    for further in more {
-        let is_own = Directories::belongs_to(further, data).await;
-        own.extend(is_own.map_err(|error| io::Error::other(error.to_string()))?.then_some(further));
+    for additional in more {
+        let is_own = Directories::belongs_to(additional, data).await;
+        own.extend(
+            is_own.map_err(|error| io::Error::other(error.to_string()))?.then_some(additional),
+        );
     }
     // The mark and the layout tell whose a directory is, so they go last.
     for data in own.into_iter().chain([data]) {
@@ -62,11 +64,11 @@ pub(crate) async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     Ok(())
 }
 
-/// A further directory that was offline when the node rejoined still has the removed node's data.
+/// An additional directory that was offline when the node rejoined still has the removed node's data.
 async fn set_aside_returned(data: &Dir, more: &[Dir]) -> io::Result<()> {
-    for further in more {
+    for additional in more {
         // An operator may have copied the old data back. Then it is in use.
-        if !matches!(Directories::belongs_to(further, data).await, Ok(false)) {
+        if !matches!(Directories::belongs_to(additional, data).await, Ok(false)) {
             continue;
         }
         for entry in data.list().await? {
@@ -74,8 +76,8 @@ async fn set_aside_returned(data: &Dir, more: &[Dir]) -> io::Result<()> {
                 continue;
             }
             let removed = data.open_subdir(&entry.name).await?;
-            if matches!(Directories::belongs_to(further, &removed).await, Ok(true)) {
-                let place = move_data(further, &entry.name).await?;
+            if matches!(Directories::belongs_to(additional, &removed).await, Ok(true)) {
+                let place = move_data(additional, &entry.name).await?;
                 tracing::warn!(
                     "a data directory was offline when this node rejoined its cluster. Its old data is \
                      in {place}; delete that directory when you no longer need it"

@@ -55,12 +55,12 @@ pub async fn check_data_dirs(shard: &Shard, options: &Options) -> Result<bool, S
     Ok(stored.is_some())
 }
 
-/// Without a first directory, data in a further one is that of another node.
+/// Without a first directory, data in an additional one is that of another node.
 async fn check_new(shard: &Shard, options: &Options) -> Result<(), StartError> {
     for path in &options.more_data_dirs {
-        let further = shard.open_dir(path).await?;
+        let additional = shard.open_dir(path).await?;
         for name in [MARK_FILE, LAYOUT_FILE, WAL_DIRECTORY, TOPICS_DIRECTORY] {
-            if further.exists(name).await? {
+            if additional.exists(name).await? {
                 return Err(LayoutError::from(DirectoryError::Foreign(path.clone())).into());
             }
         }
@@ -79,18 +79,18 @@ async fn is_resolved(
         DirectoryError::Offline | DirectoryError::Missing { .. } => {
             let mut explained = 1 + options.offline_data_dirs.len();
             for path in &options.more_data_dirs {
-                let further = shard.open_dir(path).await?;
-                let is_own = Directories::belongs_to(&further, data).await?;
-                explained += usize::from(is_own || further.exists(REPLACE_FILE).await?);
+                let additional = shard.open_dir(path).await?;
+                let is_own = Directories::belongs_to(&additional, data).await?;
+                explained += usize::from(is_own || additional.exists(REPLACE_FILE).await?);
             }
             Ok(Layout::load(data).await?.is_some_and(|it| explained >= usize::from(it.directories)))
         }
         DirectoryError::Foreign(path) if options.cluster.is_some() => {
-            let further = shard.open_dir(path).await?;
+            let additional = shard.open_dir(path).await?;
             for entry in data.list().await? {
                 if entry.is_dir && entry.name.starts_with(REMOVED) {
                     let removed = data.open_subdir(&entry.name).await?;
-                    if matches!(Directories::belongs_to(&further, &removed).await, Ok(true)) {
+                    if matches!(Directories::belongs_to(&additional, &removed).await, Ok(true)) {
                         return Ok(true);
                     }
                 }

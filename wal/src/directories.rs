@@ -1,11 +1,11 @@
-//! The data directories of a node. The first one has the layout, the identity and the metadata. Further
+//! The data directories of a node. The first one has the layout, the identity and the metadata. Additional
 //! ones have only logs and segments, and a file `folder` that says whose they are.
 //!
 //! A directory that is missing must never look empty: its replicas would begin again without their
 //! votes and records. So the layout counts the directories and has a checksum of their ids, and nothing
 //! is opened unless exactly these are there, or are known to be offline ([`crate::offline`]). Their
 //! paths are stored nowhere, and may change.
-//! FORMAT.md, "Further data directories".
+//! FORMAT.md, "Additional data directories".
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ use crate::ages;
 use crate::layout::{from_hyphens, hyphens, Layout, LayoutError, LAYOUT_FILE, WAL_DIRECTORY};
 use crate::offline::{self, Substitute, Successor, REPLACE_FILE};
 
-/// The file that marks a further data directory.
+/// The file that marks an additional data directory.
 pub const MARK_FILE: &str = "folder";
 /// The directory of the segments within each data directory.
 pub const TOPICS_DIRECTORY: &str = "topics";
@@ -86,7 +86,7 @@ impl From<&Dir> for Directories {
     }
 }
 
-/// The further directories that a node is given, by their role.
+/// The additional directories that a node is given, by their role.
 #[derive(Default)]
 struct Given {
     used: Vec<(Mark, Dir)>,
@@ -157,7 +157,7 @@ impl Directories {
         Directories::assemble(shard, data, more, None).await
     }
 
-    /// The same for a start, for which the `offline` further directories that `more` leaves out are unusable. Gives
+    /// The same for a start, for which the `offline` additional directories that `more` leaves out are unusable. Gives
     /// those a substitute.
     pub async fn open(
         shard: &Shard,
@@ -194,7 +194,7 @@ impl Directories {
         Ok(directories)
     }
 
-    /// Adds the further directories of the layout. Nothing is changed before all checks have passed.
+    /// Adds the additional directories of the layout. Nothing is changed before all checks have passed.
     async fn add_used(
         &mut self,
         layout: &Layout,
@@ -278,9 +278,9 @@ impl Directories {
         offline::remove_obsolete(self.first(), &self.substitutes).await
     }
 
-    /// Whether `further` is marked as a directory of the node in `data`.
-    pub async fn belongs_to(further: &Dir, data: &Dir) -> Result<bool, LayoutError> {
-        let Some(mark) = Mark::read(further).await? else { return Ok(false) };
+    /// Whether `additional` is marked as a directory of the node in `data`.
+    pub async fn belongs_to(additional: &Dir, data: &Dir) -> Result<bool, LayoutError> {
+        let Some(mark) = Mark::read(additional).await? else { return Ok(false) };
         Ok(data.exists(LAYOUT_FILE).await?
             && Layout::load(data).await?.is_some_and(|layout| layout.node == mark.node))
     }

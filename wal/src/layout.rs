@@ -42,7 +42,7 @@ pub struct Layout {
     pub node: [u8; 16],
     pub generation: u32,
     pub shards: u16,
-    /// The number of data directories, and the checksum of the ids of the further ones ([`crate::directories`]).
+    /// The number of data directories, and the checksum of the ids of the additional ones ([`crate::directories`]).
     pub directories: u16,
     pub directories_crc: u32,
 }

@@ -56,7 +56,7 @@ pub(crate) enum Kind {
     /// An IP address to listen on.
     Address,
     Path,
-    /// The paths of further data directories, separated by commas.
+    /// The paths of additional data directories, separated by commas.
     Directories,
     /// One of a fixed set of words.
     Choice(&'static [&'static str]),

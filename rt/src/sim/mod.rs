@@ -356,7 +356,7 @@ impl World {
         Disk { world: self, device: Device { node: node.index(), number: 0 } }
     }
 
-    /// A further disk of the node, which holds everything below `mount_point`. The first call adds
+    /// An additional disk of the node, which holds everything below `mount_point`. The first call adds
     /// it, empty and as [`WorldOptions`] describes; make it before the node uses the path. The
     /// methods of the disk take whole paths, including the mount point.
     pub fn disk_at(&self, node: NodeId, mount_point: impl AsRef<Path>) -> Disk<'_> {
@@ -482,7 +482,7 @@ impl Disk<'_> {
         inner.state.borrow_mut().set_disk_state(self.device, state, inner.now.get());
     }
 
-    /// While a further disk is not mounted, its paths lead to the first disk, where its mount point
+    /// While an additional disk is not mounted, its paths lead to the first disk, where its mount point
     /// is an empty directory. Directories that are open stay where they are.
     pub fn set_mounted(&self, is_mounted: bool) {
         let volumes = &mut self.world.inner.state.borrow_mut().nodes[self.device.node].volumes;

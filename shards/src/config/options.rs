@@ -211,9 +211,9 @@ pub struct Options {
     pub healing: HealingOptions,
     pub security: SecurityOptions,
     pub data_dir: PathBuf,
-    /// Further data directories, each on a disk of its own.
+    /// Additional data directories, each on a disk of its own.
     pub more_data_dirs: Vec<PathBuf>,
-    /// The further data directories that are unusable. They are not among `more_data_dirs`.
+    /// The additional data directories that are unusable. They are not among `more_data_dirs`.
     pub offline_data_dirs: Vec<PathBuf>,
     /// The most partitions of a new topic that one shard of a node leads, while there are shards without any.
     pub partitions_per_shard: usize,

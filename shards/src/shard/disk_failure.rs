@@ -54,7 +54,7 @@ fn is_about(message: &str, directory: &Path) -> bool {
 }
 
 /// Panics as [`stop`] does if this error says that one of the directories has vanished, or that its device has failed.
-pub(crate) fn stop_if_further_directory_is_gone(directories: &[PathBuf], error: &Error) {
+pub(crate) fn stop_if_additional_directory_is_gone(directories: &[PathBuf], error: &Error) {
     let is_gone = error.kind() == ErrorKind::NotFound || rt::os_code(error) == Some(EIO);
     if is_gone && directories.iter().any(|directory| is_about(&error.to_string(), directory)) {
         stop(&format!("a data directory cannot be used: {error}"), error);

@@ -1,4 +1,4 @@
-//! A node gets further data directories, and loses its power or its process at any moment of that start.
+//! A node gets additional data directories, and loses its power or its process at any moment of that start.
 
 mod moves;
 mod offline;

@@ -191,9 +191,10 @@ fn directory(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
                 checks.push(Check::bad("more directories", Verdict::Warn, detail, hint));
                 return checks;
             }
-            checks.extend(further_folders(config, backend));
+            checks.extend(additional_directories(config, backend));
             let has_all =
-                crate::further_folders::check_places(&data, &config.broker.more_data_dirs).is_ok();
+                crate::additional_directories::check_places(&data, &config.broker.more_data_dirs)
+                    .is_ok();
             checks.extend((!is_new && has_all).then(|| health::partitions(config, &data)));
             checks
         }
@@ -207,11 +208,11 @@ fn directory(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
 }
 
 /// The same checks of the disk for each of `more_data_dirs`.
-fn further_folders(config: &Config, backend: IoBackend) -> Vec<Check> {
+fn additional_directories(config: &Config, backend: IoBackend) -> Vec<Check> {
     const WHAT: &str = "more directories";
     let failed =
         |it: Failure| Check::bad(WHAT, Verdict::Fail, it.message, it.hint.unwrap_or_default());
-    let mut checks: Vec<Check> = match crate::further_folders::check(config) {
+    let mut checks: Vec<Check> = match crate::additional_directories::check(config) {
         Ok(warnings) => {
             warnings.into_iter().map(|it| Check::bad(WHAT, Verdict::Warn, it, "")).collect()
         }

@@ -20,7 +20,7 @@ use crate::failure::{Exit, Failure};
 use crate::host::backend::{self, Backend};
 use crate::offline_dirs::{self, Probe};
 use crate::secrets::{self, Reloader};
-use crate::{further_folders, logging};
+use crate::{additional_directories, logging};
 
 /// What a start needs, and gets only from [`validate`].
 pub(super) struct Validated {
@@ -137,7 +137,7 @@ pub(super) fn validate_host(
     config.broker.more_bind_addrs.retain(|ip| port::is_own(*ip));
     port::check_addresses(config)?;
     offline_dirs::leave_out_unusable(config, probe);
-    Ok((backend, further_folders::check(config)?))
+    Ok((backend, additional_directories::check(config)?))
 }
 
 fn check_settings(config: &Config, security: &SecurityOptions) -> Result<(), Failure> {

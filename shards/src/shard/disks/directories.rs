@@ -33,7 +33,7 @@ impl DataDirectories {
         &self.all[0]
     }
 
-    /// The first directory, then the further ones as the options list them.
+    /// The first directory, then the additional ones as the options list them.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Dir> {
         self.all.iter()
     }

@@ -42,7 +42,7 @@ pub(crate) async fn watch(broker: Broker) {
         let by_directory = match spaces(&broker, &mut gauges).await {
             Ok(all) => all,
             Err(error) => {
-                disk_failure::stop_if_further_directory_is_gone(
+                disk_failure::stop_if_additional_directory_is_gone(
                     &broker.options().more_data_dirs,
                     &error,
                 );

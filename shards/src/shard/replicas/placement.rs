@@ -624,7 +624,7 @@ impl PartitionTable {
             let is_gone = known.has_given_replica(owner.replica) && !names(known, owner);
             let is_set_aside =
                 files.is_some_and(|it| Reason::of(broker, image, &it, false).is_some());
-            // A further data directory may have been offline when the files were removed.
+            // An additional data directory may have been offline when the files were removed.
             if replica.tombstone && is_gone && !is_set_aside && broker.options().has_one_data_dir()
             {
                 // The checkpoint of `__meta` does not contain it any more. If its removal was

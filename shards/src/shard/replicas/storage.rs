@@ -53,7 +53,7 @@ pub type Partitions = Rc<RefCell<BTreeMap<GroupId, PartitionRef>>>;
 
 #[derive(Clone)]
 pub struct Storage {
-    /// The further data directories, as the options list them.
+    /// The additional data directories, as the options list them.
     more: Rc<[Dir]>,
     /// On shard 0 of a node with several data directories.
     ages: Option<Rc<Ages>>,

@@ -41,7 +41,7 @@ pub(crate) fn check(config: &Config) -> Result<Vec<String>, Failure> {
     Ok(warnings)
 }
 
-/// Fails unless each further directory exists, and lies apart from all others.
+/// Fails unless each additional directory exists, and lies apart from all others.
 pub(crate) fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure> {
     let mut seen = vec![(
         first,
