@@ -1,5 +1,5 @@
 //! What does the protocol cost around the records? A Produce request is checked against its schema
-//! and decoded, Produce and Fetch answers are encoded; six partitions each, as with six partitions of
+//! and decoded, Produce and Fetch responses are encoded; six partitions each, as with six partitions of
 //! one topic. The records themselves are slices and are not touched.
 
 use std::hint::black_box;
@@ -12,8 +12,8 @@ use kafka_protocol::protocol::StrBytes;
 use net::client::encode_frame;
 use net::header::decode_request_header;
 use net::wire::{
-    encode_fetch, encode_produce, FetchAnswer, FetchPartition, FetchTopic, ProduceAnswer,
-    ProducePartition, ProduceTopic,
+    encode_fetch, encode_produce, FetchPartition, FetchResponseBody, FetchTopic, ProducePartition,
+    ProduceResponseBody, ProduceTopic,
 };
 use net::{schema, ErrorCode, RequestKind};
 use uuid::Uuid;
@@ -35,13 +35,13 @@ pub fn bench(criterion: &mut Criterion) {
             RequestKind::decode(header.api.key, &mut body, header.version).expect("a request")
         });
     });
-    let answer = produce_answer();
+    let response = produce_response_body();
     criterion.bench_function("codec/encode produce answer", |bencher| {
-        bencher.iter(|| encode_produce(black_box(&answer), PRODUCE_VERSION));
+        bencher.iter(|| encode_produce(black_box(&response), PRODUCE_VERSION));
     });
     let records = of_values(16 << 10).bytes;
     criterion.bench_function("codec/encode fetch answer", |bencher| {
-        bencher.iter(|| encode_fetch(fetch_answer(black_box(&records)), FETCH_VERSION));
+        bencher.iter(|| encode_fetch(fetch_response_body(black_box(&records)), FETCH_VERSION));
     });
 }
 
@@ -64,7 +64,7 @@ fn produce_frame() -> Bytes {
     frame.slice(4..)
 }
 
-fn produce_answer() -> ProduceAnswer {
+fn produce_response_body() -> ProduceResponseBody {
     let partition = |index| ProducePartition {
         base_offset: 1_000,
         log_start_offset: 0,
@@ -72,10 +72,10 @@ fn produce_answer() -> ProduceAnswer {
     };
     let partitions = (0..PARTITIONS).map(partition).collect();
     let topic = ProduceTopic { name: TOPIC, id: Uuid::nil(), partitions };
-    ProduceAnswer { topics: vec![topic], throttle_time_ms: 0, node_endpoints: Vec::new() }
+    ProduceResponseBody { topics: vec![topic], throttle_time_ms: 0, node_endpoints: Vec::new() }
 }
 
-fn fetch_answer(records: &Bytes) -> FetchAnswer {
+fn fetch_response_body(records: &Bytes) -> FetchResponseBody {
     let partition = |index| FetchPartition {
         high_watermark: 1_000,
         last_stable_offset: 1_000,
@@ -84,7 +84,7 @@ fn fetch_answer(records: &Bytes) -> FetchAnswer {
         ..FetchPartition::refused(index, ErrorCode::None)
     };
     let partitions = (0..PARTITIONS).map(partition).collect();
-    FetchAnswer {
+    FetchResponseBody {
         throttle_time_ms: 0,
         error: ErrorCode::None,
         session_id: 0,

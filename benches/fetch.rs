@@ -65,7 +65,7 @@ impl Drop for Node {
 /// The one connection to a node of its own.
 struct Client {
     stream: TcpStream,
-    answer: Vec<u8>,
+    response: Vec<u8>,
     _node: Node,
 }
 
@@ -75,7 +75,7 @@ impl Client {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
         stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
         stream.set_nodelay(true).expect("an option");
-        let mut client = Client { stream, answer: Vec::new(), _node: node };
+        let mut client = Client { stream, response: Vec::new(), _node: node };
         let asked = MetadataRequestTopic::default().with_name(Some(TOPIC));
         let create = MetadataRequest::default()
             .with_topics(Some(vec![asked]))
@@ -84,36 +84,36 @@ impl Client {
         assert_eq!(created.topics[0].error_code, 0);
         let request = produce();
         for _ in 0..BATCHES {
-            let answer = client.call(&request, PRODUCE_VERSION);
-            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+            let response = client.call(&request, PRODUCE_VERSION);
+            assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         }
         client
     }
 
-    /// Sends a frame; gives the answer's, without its length.
+    /// Sends a frame; gives the response's, without its length.
     fn exchange(&mut self, frame: &[u8]) -> &[u8] {
         self.stream.write_all(frame).expect("sent");
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).expect("an answer");
-        self.answer.resize(u32::from_be_bytes(length) as usize, 0);
-        self.stream.read_exact(&mut self.answer).expect("a whole answer");
-        &self.answer
+        self.response.resize(u32::from_be_bytes(length) as usize, 0);
+        self.stream.read_exact(&mut self.response).expect("a whole answer");
+        &self.response
     }
 
     fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
-        let mut answer = Bytes::copy_from_slice(self.exchange(&encoded(request, version)));
+        let mut response = Bytes::copy_from_slice(self.exchange(&encoded(request, version)));
         let header_version = R::Response::header_version(version);
-        ResponseHeader::decode(&mut answer, header_version).expect("a header");
-        R::Response::decode(&mut answer, version).expect("an answer")
+        ResponseHeader::decode(&mut response, header_version).expect("a header");
+        R::Response::decode(&mut response, version).expect("an answer")
     }
 
     /// What is going to be timed brings as much as it should.
     fn check_fetch(&mut self, frame: &[u8], max_bytes: i32) {
-        let mut answer = Bytes::copy_from_slice(self.exchange(frame));
+        let mut response = Bytes::copy_from_slice(self.exchange(frame));
         let header_version = FetchResponse::header_version(FETCH_VERSION);
-        ResponseHeader::decode(&mut answer, header_version).expect("a header");
-        let answer = FetchResponse::decode(&mut answer, FETCH_VERSION).expect("an answer");
-        let partition = &answer.responses[0].partitions[0];
+        ResponseHeader::decode(&mut response, header_version).expect("a header");
+        let response = FetchResponse::decode(&mut response, FETCH_VERSION).expect("an answer");
+        let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, 0);
         let bytes = partition.records.as_ref().map_or(0, Bytes::len);
         let (one, most) = (of_values(BATCH_BYTES).bytes.len(), max_bytes as usize);

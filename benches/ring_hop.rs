@@ -23,7 +23,7 @@ enum Question {
 enum Message {
     Echo,
     Ignore,
-    /// Answered and the last one.
+    /// Gets a response, and is the last one.
     End,
 }
 
@@ -55,7 +55,7 @@ fn between_two_shards(question: Question, times: u64) -> Duration {
                 let took = ask(&shard, &port, question, times).await;
                 *slot.lock().expect("no panic") = Some(took);
             } else {
-                answer(&port).await;
+                respond(&port).await;
             }
             drop(busy);
         }
@@ -74,7 +74,7 @@ fn keep_busy(shard: &Shard) -> Task<()> {
     })
 }
 
-async fn answer(port: &Port<Message>) {
+async fn respond(port: &Port<Message>) {
     let back = port.sender(ShardId(0));
     loop {
         match port.recv().await.1 {

@@ -34,7 +34,7 @@ use crate::formation::FormationError;
 use crate::places::Contacts;
 use crate::retention;
 
-/// The time in which a member has to answer. It waits for the consent of a majority.
+/// The time in which a member has to respond. It waits for the consent of a majority.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 /// Between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -52,7 +52,7 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(3);
 pub(crate) struct Taken(Option<Instant>);
 
 impl Taken {
-    /// Another member refuses it now. Answers whether they can be believed.
+    /// Another member refuses it now. Returns whether they can be believed.
     pub(crate) fn is_certain(&mut self, shard: &Shard) -> bool {
         let now = shard.now();
         now.saturating_since(*self.0.get_or_insert(now)) >= REMOVAL_DELAY
@@ -216,17 +216,17 @@ pub(crate) fn is_too_old(error: &AskError) -> bool {
     matches!(error, AskError::Connect(ConnectError::Refused { refusal: Refusal::Version, .. }))
 }
 
-/// Has the metadata admit a node, and answers it. `answer` is a message to it whose body is still missing.
-pub(crate) async fn answer(
+/// Has the metadata admit a node, and responds to it. `response` is a message to it whose body is still missing.
+pub(crate) async fn respond(
     (broker, applicants): (Broker, Applicants),
     (from, wish, shown): (Sender, Wish, Shown),
-    mut answer: Message,
+    mut response: Message,
     asker: oneshot::Sender<Option<Bytes>>,
 ) {
     let body = admit(&broker, &applicants, &from, (wish, shown)).await;
     let encoded = body.map(|body| {
-        answer.body = body;
-        answer.encode()
+        response.body = body;
+        response.encode()
     });
     // It may have given up waiting; then it asks again.
     let _ = asker.send(encoded);
@@ -311,7 +311,7 @@ fn objection(broker: &Broker, from: &Sender, shown: &Shown) -> Option<String> {
     Some(reason)
 }
 
-/// Gives up the member that has the id of a new node, if that is allowed. Otherwise returns the answer.
+/// Gives up the member that has the id of a new node, if that is allowed. Otherwise returns the response.
 async fn make_room(
     broker: &Broker,
     applicants: &Applicants,

@@ -1,6 +1,6 @@
 //! Which nodes the service records name, for a founding without `bootstrap_expect`. On shard 0.
 //!
-//! Nodes are counted, not records: two records may lead to one node. A node that has answered is remembered after
+//! Nodes are counted, not records: two records may lead to one node. A node that has responded is remembered after
 //! its record has gone, because DNS that checks health shows each part of a cut network only itself. Plain state,
 //! without I/O.
 
@@ -13,12 +13,12 @@ use wal::NodeId;
 
 use crate::places::SILENCE;
 
-/// One answer of DNS.
+/// One response of DNS.
 pub(crate) struct Reading {
     pub addresses: BTreeSet<String>,
-    /// Why these nodes must not found a cluster yet, even if all of them answer.
+    /// Why these nodes must not found a cluster yet, even if all of them respond.
     pub wait: Option<String>,
-    /// After this time the answer says nothing about the records.
+    /// After this time the response says nothing about the records.
     pub valid_until: Instant,
 }
 
@@ -27,25 +27,25 @@ pub(crate) struct Census {
     /// The address that this node tells the others.
     own_address: String,
     reading: Option<Reading>,
-    /// Who has answered at the addresses of the reading.
-    answers: BTreeMap<String, (NodeId, NodeUuid)>,
-    /// Every other node that the records have led to: where it has answered last, and when.
+    /// Who has responded at the addresses of the reading.
+    responses: BTreeMap<String, (NodeId, NodeUuid)>,
+    /// Every other node that the records have led to: where it has responded last, and when.
     met: BTreeMap<NodeId, (String, Instant)>,
 }
 
 impl Census {
     pub(crate) fn new(own: (NodeId, NodeUuid), own_address: String) -> Census {
-        Census { own, own_address, reading: None, answers: BTreeMap::new(), met: BTreeMap::new() }
+        Census { own, own_address, reading: None, responses: BTreeMap::new(), met: BTreeMap::new() }
     }
 
     pub(crate) fn read(&mut self, reading: Reading) {
-        self.answers.insert(self.own_address.clone(), self.own);
-        self.answers.retain(|address, _| reading.addresses.contains(address));
+        self.responses.insert(self.own_address.clone(), self.own);
+        self.responses.retain(|address, _| reading.addresses.contains(address));
         self.reading = Some(reading);
     }
 
-    /// Somebody has answered at an address; `None` for this node itself.
-    pub(crate) fn answered(
+    /// Somebody has responded at an address; `None` for this node itself.
+    pub(crate) fn on_response(
         &mut self,
         address: &str,
         who: Option<(NodeId, NodeUuid)>,
@@ -58,7 +58,7 @@ impl Census {
         }
         let is_named = self.reading.as_ref().is_some_and(|it| it.addresses.contains(address));
         if is_named {
-            self.answers.insert(address.to_owned(), (node, uuid));
+            self.responses.insert(address.to_owned(), (node, uuid));
             // The node there may have got another id.
             self.met.retain(|_, (at, _)| at != address);
         }
@@ -75,9 +75,9 @@ impl Census {
     /// What the founding needs to know, and why it must wait, as sentences for operators.
     pub(crate) fn view(&self, now: Instant) -> (Named, Vec<String>) {
         let Some(reading) = &self.reading else { return (Named::default(), Vec::new()) };
-        let answered: BTreeSet<_> =
-            self.answers.values().map(|(node, uuid)| (*node, uuid.0)).collect();
-        let count = answered.len() + reading.addresses.len() - self.answers.len();
+        let responded: BTreeSet<_> =
+            self.responses.values().map(|(node, uuid)| (*node, uuid.0)).collect();
+        let count = responded.len() + reading.addresses.len() - self.responses.len();
         let mut reasons: Vec<String> = reading.wait.iter().cloned().collect();
         if count < NAMED_MIN.into() {
             reasons.push(format!(
@@ -102,7 +102,7 @@ impl Census {
     }
 
     fn nodes(&self) -> PeerSet {
-        self.answers.values().map(|(node, _)| *node).collect()
+        self.responses.values().map(|(node, _)| *node).collect()
     }
 
     fn dropped(&self) -> impl Iterator<Item = (&NodeId, &(String, Instant))> {
@@ -131,10 +131,12 @@ mod tests {
         census.read(Reading { addresses, wait: None, valid_until: at(60) });
     }
 
-    fn census(records: &str, answers: &[(&str, u8)]) -> Census {
+    fn census(records: &str, responses: &[(&str, u8)]) -> Census {
         let mut census = Census::new(node(1), "a".to_owned());
         read(&mut census, records);
-        answers.iter().for_each(|(address, id)| census.answered(address, Some(node(*id)), at(0)));
+        responses
+            .iter()
+            .for_each(|(address, id)| census.on_response(address, Some(node(*id)), at(0)));
         census
     }
 
@@ -142,14 +144,14 @@ mod tests {
     fn two_records_of_one_node_count_once() {
         let mut census = census("abcd", &[("b", 2), ("c", 2)]);
         assert_eq!(census.view(at(0)).0.count, 3, "somebody may be at d");
-        census.answered("d", None, at(0));
+        census.on_response("d", None, at(0));
         let (named, reasons) = census.view(at(0));
         assert_eq!((named.count, named.nodes.len(), named.is_steady), (2, 2, false));
         assert!(reasons[0].contains("name 2 of the 3 nodes"), "{reasons:?}");
     }
 
     #[test]
-    fn an_old_answer_of_dns_is_not_steady() {
+    fn an_old_response_of_dns_is_not_steady() {
         let census = census("abc", &[("b", 2), ("c", 3)]);
         assert!(census.view(at(60)).0.is_steady && !census.view(at(61)).0.is_steady);
     }
@@ -162,7 +164,7 @@ mod tests {
         read(&mut census, "abc");
         assert!(census.view(at(10)).1[0].contains("[4, 5, 6] have left the service records"));
         assert_eq!(census.former().collect::<String>(), "def");
-        census.answered("d", Some(node(4)), at(10));
+        census.on_response("d", Some(node(4)), at(10));
         assert!(census.view(at(10)).0.is_steady);
     }
 }

@@ -49,8 +49,9 @@ impl CopyGuard {
         let probe = async |address| (address, network.ask(address, Bytes::new(), patience).await);
         let addresses = [&self.address].into_iter().chain(&former);
         let probes = rt::join_all(addresses.map(|it| probe(it.as_str())).collect::<Vec<_>>()).await;
-        for (address, answer) in probes {
-            let Err(AskError::Connect(ConnectError::Refused { refusal, peer, .. })) = answer else {
+        for (address, response) in probes {
+            let Err(AskError::Connect(ConnectError::Refused { refusal, peer, .. })) = response
+            else {
                 continue;
             };
             if refusal == Refusal::Copied && peer.node == self.node {

@@ -46,7 +46,7 @@ impl Applicants {
             return false;
         }
         let since = self.first_seen(broker, from);
-        let has_overlapped = since.is_some_and(|it| network.has_answered_since(from.node, it));
+        let has_overlapped = since.is_some_and(|it| network.has_responded_since(from.node, it));
         let address = raft_address(&from.address.host, from.address.raft_port);
         let line = format!("{member} {address:?}");
         let is_listed = is_elsewhere

@@ -1,4 +1,4 @@
-//! Why no node of this cluster answers at an address where something does answer. On shard 0.
+//! Why no node of this cluster responds at an address where something does respond. On shard 0.
 //!
 //! An operator who has named the wrong port must not be told to start a node that runs. The driver of the founding
 //! reports each failed question here; other protocols are looked for in the background, and rarely. Only for messages.
@@ -34,7 +34,7 @@ struct Fault {
 }
 
 impl Faults {
-    /// A node has answered at the address.
+    /// A node has responded at the address.
     pub(crate) fn clear(&self, address: &str) {
         self.by_address.borrow_mut().remove(address);
     }

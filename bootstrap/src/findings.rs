@@ -32,8 +32,8 @@ pub(crate) fn of_founding(
         unknown.remove(&address);
         let fault = faults.remove(&address).unwrap_or_else(|| state.text().to_owned());
         let detail = (*state != PeerState::Reachable).then_some(fault);
-        let answers = *state != PeerState::Missing;
-        peers.push(Sought { node: Some(*node), address, found_by, answers, detail });
+        let responses = *state != PeerState::Missing;
+        peers.push(Sought { node: Some(*node), address, found_by, answers: responses, detail });
     }
     for address in unknown.into_iter().filter(|address| places.is_silent(address, now)) {
         let detail = faults.remove(&address).or_else(|| Some(PeerState::Missing.text().to_owned()));
@@ -60,13 +60,13 @@ pub(crate) fn of_member(broker: &Broker) -> Findings {
     let members = broker.nodes().peers(&broker.controller().image());
     let others = members.into_iter().filter(|peer| peer.node != broker.node_id());
     let peers = Vec::from_iter(others.map(|peer| {
-        let answers = broker.nodes().is_alive(peer.node);
+        let responses = broker.nodes().is_alive(peer.node);
         Sought {
             node: Some(peer.node),
             address: peer.address,
             found_by: vec!["the members of its cluster"],
-            answers,
-            detail: (!answers).then(|| PeerState::Missing.text().to_owned()),
+            answers: responses,
+            detail: (!responses).then(|| PeerState::Missing.text().to_owned()),
         }
     }));
     Findings { expected: Some(peers.len() + 1), peers, ..Findings::default() }

@@ -1,8 +1,8 @@
 //! How this node comes to belong to a cluster: the driver of the founding protocol. On shard 0.
 //!
 //! The protocol itself, `founding`, is a pure state machine. Here its effects take place, in their
-//! order: what it must remember is durable before anybody hears an answer. It runs for as long as the
-//! process, because a member answers nodes that come late.
+//! order: what it must remember is durable before anybody hears a response. It runs for as long as the
+//! process, because a member responds to nodes that come late.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,9 +40,9 @@ use crate::{findings, growth};
 
 /// Name of the file within the data directory that holds what the node has promised.
 pub(crate) const FILE: &str = "founding";
-/// For how long an answer is waited for.
+/// For how long a response is waited for.
 const ASK_LIMIT: Duration = Duration::from_secs(2);
-/// So many unanswered hellos to places may be on their way. Gossip without a key may name hundreds that do not exist.
+/// So many pending hellos to places may be on their way. Gossip without a key may name hundreds that do not exist.
 const HELLOS_MAX: usize = 64;
 /// For how long a node listens that is about to found a cluster alone. Others call a lost one more often.
 pub(crate) const LISTEN_TIME: Duration = Duration::from_secs(2);
@@ -57,12 +57,12 @@ const CALLER: &str = "a member that knows this node";
 /// For how long a node that has joined, and has no metadata yet, asks again where the members are.
 const REMINDER_LIMIT: Duration = Duration::from_secs(10);
 
-/// Takes the answer to a question; none refuses it.
+/// Takes the response to a question; none refuses it.
 type Asker = oneshot::Sender<Option<Bytes>>;
 
 /// What the driver works on.
 pub(crate) enum Input {
-    Answer(Message),
+    Response(Message),
     /// Of another node.
     Question(Message, Asker, Shown),
     /// A member knows this node's id with another UUID.
@@ -75,9 +75,9 @@ pub(crate) enum Input {
     Heard(String, Option<(NodeId, NodeUuid)>),
     /// A question to this address has failed.
     Failed(String, AskError),
-    /// Gossip has answered at this address, and no Raft port.
+    /// Gossip has responded at this address, and no Raft port.
     Gossips(String),
-    /// DNS has answered, and the records say who founds the cluster.
+    /// DNS has responded, and the records say who founds the cluster.
     Read(Reading),
     /// A method has found nodes at these addresses, and at no others.
     Found(&'static str, BTreeSet<String>),
@@ -116,7 +116,7 @@ pub(crate) struct Inbox {
 }
 
 impl replication::Founding for Inbox {
-    fn answer(
+    fn respond(
         &self,
         from: &Identity,
         handshake: Handshake,
@@ -160,7 +160,7 @@ async fn listen(
                 is_greeted = true;
                 kept.push(Input::Found(CALLER, [address_of(&message)].into()));
             }
-            // These get no answer: their senders repeat them.
+            // These get no response: their senders repeat them.
             Input::Question(..) | Input::Order(..) | Input::Member(_) => {}
             // Methods of discovery report each finding only once.
             other => kept.push(other),
@@ -207,7 +207,7 @@ impl Inbox {
     }
 
     /// Nodes may be at these addresses, `HOST:PORT`, and at no others, as far as `method` has found. Messages name
-    /// it. Somebody must answer at each of them before nodes that are not listed found a cluster.
+    /// it. Somebody must respond at each of them before nodes that are not listed found a cluster.
     pub(crate) fn look_at(&self, method: &'static str, addresses: BTreeSet<String>) {
         let _ = self.inputs.send_now(Input::Found(method, addresses));
     }
@@ -240,7 +240,7 @@ impl Inbox {
 pub(crate) struct Nobody;
 
 impl replication::Founding for Nobody {
-    fn answer(&self, _: &Identity, _: Handshake, _: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn respond(&self, _: &Identity, _: Handshake, _: Bytes) -> LocalFuture<Option<Bytes>> {
         Box::pin(std::future::ready(None))
     }
 }
@@ -278,7 +278,7 @@ pub(crate) struct Knowledge {
     pub pinned: Option<ClusterId>,
 }
 
-/// Talks to the other nodes until this one belongs to a cluster, however long that takes, and answers
+/// Talks to the other nodes until this one belongs to a cluster, however long that takes, and responds to
 /// them for the rest of the process's life.
 pub(crate) async fn form(
     shard: &Shard,
@@ -401,7 +401,7 @@ pub(crate) struct Driver {
     pub places: Places,
     /// Empty unless the service records say who founds the cluster.
     census: Census,
-    /// Each hello to a place holds a reference until it is answered.
+    /// Each hello to a place holds a reference until it gets a response.
     hellos: Rc<()>,
     /// Where the latest one went.
     greeted: String,
@@ -494,7 +494,7 @@ impl Driver {
             Input::Member(node) => self.signs.called_by(*node, now),
             Input::Taken => self.signs.refused(now),
             Input::StandsAlone(node) => self.signs.stands_alone(*node),
-            Input::Heard(_, Some((node, _))) => self.signs.answered(*node),
+            Input::Heard(_, Some((node, _))) => self.signs.on_response(*node),
             Input::Failed(_, error) if admission::is_too_old(error) => self.signs.refused(now),
             Input::Failed(address, AskError::Connect(error)) if error.is_refused_by_machine() => {
                 let is_there =
@@ -519,11 +519,11 @@ impl Driver {
             Body::Apply { replaces, stands_by } => Wish { replaces, stands_by },
             _ => Wish { replaces: Replaces::Nobody, stands_by: false },
         };
-        let answer = machine.message(message.from.node, Body::Admit);
+        let response = machine.message(message.from.node, Body::Admit);
         if let Some(broker) = self.broker.clone() {
             let member = (broker, self.applicants.clone());
             self.shard
-                .spawn(admission::answer(member, (message.from, wish, shown), answer, sender))
+                .spawn(admission::respond(member, (message.from, wish, shown), response, sender))
                 .detach();
         }
     }
@@ -531,11 +531,11 @@ impl Driver {
     fn take(&mut self, input: Input, machine: &mut Founding, asker: &mut Option<Asker>) -> Effects {
         self.look_for_signs(&input);
         machine.set_barred(self.signs.bar_founding(self.shard.now()));
-        if let Input::Answer(message) | Input::Question(message, ..) = &input {
+        if let Input::Response(message) | Input::Question(message, ..) = &input {
             self.note_address(message);
         }
         match input {
-            Input::Answer(message) => return machine.receive(message),
+            Input::Response(message) => return machine.receive(message),
             Input::Question(
                 message @ Message { body: Body::Admit | Body::Apply { .. }, .. },
                 sender,
@@ -562,8 +562,8 @@ impl Driver {
             Input::Taken | Input::Member(_) | Input::StandsAlone(_) => {}
             Input::Order(order, sender) => return self.obey(order, machine, sender),
             Input::Heard(place, node) => {
-                self.census.answered(&place, node, self.shard.now());
-                self.places.answered(place, node, self.shard.now());
+                self.census.on_response(&place, node, self.shard.now());
+                self.places.on_response(place, node, self.shard.now());
                 self.note_found();
             }
             Input::Failed(address, error) if self.decided.is_some() => {
@@ -745,12 +745,12 @@ impl Driver {
         self.shard.spawn(self.asking(address, question)).detach();
     }
 
-    /// Sends one message; its answer, if one comes, is another input.
+    /// Sends one message; its response, if one comes, is another input.
     fn asking(&self, address: String, question: Bytes) -> impl Future<Output = ()> + 'static {
         let (network, inbox) = (self.network.clone(), self.inbox.inputs.clone());
         async move {
-            let answer = network.ask(&address, question, ASK_LIMIT).await;
-            let who = match &answer {
+            let response = network.ask(&address, question, ASK_LIMIT).await;
+            let who = match &response {
                 Ok(reply) => Some(Some((reply.peer.node, reply.peer.uuid))),
                 Err(AskError::Myself) => Some(None),
                 Err(_) => None,
@@ -758,9 +758,9 @@ impl Driver {
             if let Some(who) = who {
                 let _ = inbox.send_now(Input::Heard(address.clone(), who));
             }
-            match answer {
+            match response {
                 Ok(reply) => match Message::decode(&reply.body) {
-                    Ok(message) => drop(inbox.send_now(Input::Answer(message))),
+                    Ok(message) => drop(inbox.send_now(Input::Response(message))),
                     Err(error) => tracing::warn!("{address} gave a malformed response: {error}"),
                 },
                 Err(error) if admission::is_taken(&error) => drop(inbox.send_now(Input::Taken)),

@@ -47,7 +47,7 @@ pub(crate) async fn check_directory(
     }
 }
 
-/// Makes the directory that of a member, unless a node of another cluster answers or calls. `network` presents this
+/// Makes the directory that of a member, unless a node of another cluster responds or calls. `network` presents this
 /// node as a member already.
 pub(crate) async fn begin(
     (shard, data, network): (&Shard, &Dir, &Network),
@@ -109,6 +109,6 @@ pub(crate) async fn serves(shard: &Shard, peer: &PeerOptions) -> bool {
         return false;
     }
     let url = format!("http://{}/health/ready", raft_address(&peer.host, peer.kafka_port));
-    let answer = net::http_client::get(shard, &url, ASK_LIMIT).await;
-    answer.is_ok_and(|answer| answer.status == 200 && answer.body.starts_with(b"ready"))
+    let response = net::http_client::get(shard, &url, ASK_LIMIT).await;
+    response.is_ok_and(|response| response.status == 200 && response.body.starts_with(b"ready"))
 }

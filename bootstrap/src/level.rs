@@ -19,7 +19,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Between two looks at the members.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Raises the level as soon as all members answer. Gives up if one of them is too old: then an operator decides.
+/// Raises the level as soon as all members respond. Gives up if one of them is too old: then an operator decides.
 pub(crate) async fn raise(broker: Broker, level: u16) {
     // A listed node that comes late may run an older release.
     let listed = broker.options().cluster.iter().flat_map(|cluster| &cluster.peers);

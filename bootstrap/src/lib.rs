@@ -531,7 +531,7 @@ async fn found(
     let format_level = identity.format_level.max(broker.controller().image().format_level());
     let current = Identity { founded: true, format_level, ..identity.clone() };
     if current != *identity {
-        // Each shard answers when it has opened its log. From then on, all of the logs must exist.
+        // Each shard responds when it has opened its log. From then on, all of the logs must exist.
         broker.call_all(|_| std::future::ready(())).await;
         current.store(data).await?;
     }

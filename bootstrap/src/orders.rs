@@ -95,8 +95,8 @@ async fn invite(
     sender: oneshot::Sender<Outcome>,
 ) {
     let asked = network.ask(&address, invitation.encode(), ASK_LIMIT).await;
-    let answer = asked.map(|reply| (reply.peer.node, Message::decode(&reply.body)));
-    let outcome = match answer {
+    let response = asked.map(|reply| (reply.peer.node, Message::decode(&reply.body)));
+    let outcome = match response {
         Ok((node, Ok(Message { body: Body::Admit, .. }))) => {
             Ok(format!("node {node} joins this cluster"))
         }

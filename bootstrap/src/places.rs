@@ -1,6 +1,6 @@
 //! Where nodes may be that are not listed, and where they are. On shard 0.
 //!
-//! Addresses are configured, or found while the node runs. An address is never a node's identity: whoever answers
+//! Addresses are configured, or found while the node runs. An address is never a node's identity: whoever responds
 //! says who it is. Plain state, without I/O.
 
 use std::cell::RefCell;
@@ -80,9 +80,9 @@ pub(crate) struct Places {
     heard: BTreeMap<String, Instant>,
     /// Other addresses that lead to this node.
     of_this: BTreeSet<String>,
-    /// Configured addresses at which gossip may answer in place of a Raft port.
+    /// Configured addresses at which gossip may respond in place of a Raft port.
     undecided: BTreeSet<String>,
-    /// What is at addresses where no node of this cluster answers.
+    /// What is at addresses where no node of this cluster responds.
     pub faults: Faults,
     nodes: BTreeMap<NodeId, Known>,
     contacts: Contacts,
@@ -143,15 +143,15 @@ impl Places {
         }
     }
 
-    /// Gossip may answer at these addresses in place of a Raft port.
+    /// Gossip may respond at these addresses in place of a Raft port.
     pub(crate) fn note_undecided(&mut self, addresses: impl IntoIterator<Item = String>) {
         self.undecided.extend(addresses);
     }
 
-    /// Gossip has answered at an address, and has named the Raft addresses of the nodes behind it.
+    /// Gossip has responded at an address, and has named the Raft addresses of the nodes behind it.
     pub(crate) fn gossips(&mut self, address: &str) {
         self.faults.clear(address);
-        // A Raft port that was too slow for the first question has answered a hello.
+        // A Raft port that was too slow for the first question has responded to a hello.
         if !self.undecided.remove(address) {
             return;
         }
@@ -161,8 +161,8 @@ impl Places {
         }
     }
 
-    /// Somebody has answered at an address; `None` for this node itself.
-    pub(crate) fn answered(
+    /// Somebody has responded at an address; `None` for this node itself.
+    pub(crate) fn on_response(
         &mut self,
         address: String,
         node: Option<(NodeId, NodeUuid)>,
@@ -191,7 +191,7 @@ impl Places {
         self.heard.insert(address, now);
     }
 
-    /// A node has said where it is. That counts unless it answers where it was found.
+    /// A node has said where it is. That counts unless it responds where it was found.
     pub(crate) fn called(&mut self, from: &Sender, now: Instant) {
         let address = raft_address(&from.address.host, from.address.raft_port);
         self.heard.insert(address.clone(), now);

@@ -1,7 +1,7 @@
 //! How a member finds out that the cluster has removed it, while it was away or cut off. On shard 0.
 //!
 //! Its replica of `__meta` is no voter any more, so nobody tells it anything: it would wait for ever, or serve
-//! old metadata. The others refuse its other connections, but answer questions of strangers.
+//! old metadata. The others refuse its other connections, but respond to questions of strangers.
 
 use std::time::Duration;
 
@@ -42,8 +42,8 @@ pub(crate) async fn watch(broker: Broker, question: Message, identity: Identity)
         let peers = broker.nodes().peers(&image).into_iter();
         for peer in peers.filter(|peer| peer.node != broker.node_id()) {
             let asked = membership.network.ask(&peer.address, question.clone(), ASK_LIMIT).await;
-            let answer = asked.ok().and_then(|reply| Message::decode(&reply.body).ok());
-            if answer.is_some_and(|answer| answer.body == Body::Removed) {
+            let response = asked.ok().and_then(|reply| Message::decode(&reply.body).ok());
+            if response.is_some_and(|response| response.body == Body::Removed) {
                 if !lacks_standbys(&broker, &identity) {
                     prepare_rejoin(shard, broker.directories().first(), broker.options()).await;
                 }

@@ -19,7 +19,7 @@ pub(crate) struct Signs {
     until: Instant,
     /// The latest sign, as a sentence for operators.
     latest: Option<String>,
-    /// Listed nodes that have served clients without a Raft port, and have not answered at one since.
+    /// Listed nodes that have served clients without a Raft port, and have not responded at one since.
     alone: BTreeSet<NodeId>,
     /// The setting `cluster_id`, by which the operator says that the cluster exists.
     pinned: Option<ClusterId>,
@@ -49,7 +49,7 @@ impl Signs {
         self.alone.insert(node);
     }
 
-    pub(crate) fn answered(&mut self, node: NodeId) {
+    pub(crate) fn on_response(&mut self, node: NodeId) {
         self.alone.remove(&node);
     }
 

@@ -39,7 +39,7 @@ impl Error {
         Error::new(503, "BUSY", "This node has too many requests over HTTP. Try again.")
     }
 
-    pub(crate) fn malformed_answer() -> Error {
+    pub(crate) fn malformed_response() -> Error {
         let text = "A node has given a malformed response. Its log may say more.";
         Error { is_uncertain: true, ..Error::new(500, ErrorCode::UnknownServerError.name(), text) }
     }
@@ -53,7 +53,7 @@ impl Error {
     }
 }
 
-/// Turns the error fields of a Kafka answer into a result.
+/// Turns the error fields of a Kafka response into a result.
 pub(crate) fn checked(code: i16, message: &Option<StrBytes>) -> Result<()> {
     let error = match ErrorCode::from_code(code) {
         Some(ErrorCode::None) => return Ok(()),
@@ -68,7 +68,7 @@ pub(crate) fn checked(code: i16, message: &Option<StrBytes>) -> Result<()> {
 
 /// The result for the one item of a request.
 pub(crate) fn only<T>(results: Vec<T>) -> Result<T> {
-    results.into_iter().next().ok_or_else(Error::malformed_answer)
+    results.into_iter().next().ok_or_else(Error::malformed_response)
 }
 
 impl From<ErrorCode> for Error {
@@ -126,9 +126,9 @@ impl From<ErrorCode> for Error {
 impl From<client::Error> for Error {
     fn from(error: client::Error) -> Error {
         let client::Error::Refused { code, message, .. } = error else {
-            return Error::malformed_answer();
+            return Error::malformed_response();
         };
-        checked(code, &message).err().unwrap_or_else(Error::malformed_answer)
+        checked(code, &message).err().unwrap_or_else(Error::malformed_response)
     }
 }
 

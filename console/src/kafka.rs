@@ -43,7 +43,7 @@ impl Client {
     pub(crate) async fn send_to<R: Sent>(&self, node: NodeId, request: R) -> Result<R::Response> {
         let version = *R::SENT_VERSIONS.end();
         let response = Box::pin(self.exchange(node, R::API, version, request.into())).await?;
-        R::response(response).ok_or_else(Error::malformed_answer)
+        R::response(response).ok_or_else(Error::malformed_response)
     }
 
     async fn exchange(
@@ -55,9 +55,9 @@ impl Client {
     ) -> Result<ResponseKind> {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|error| Error::invalid(error.to_string()))?;
-        let mut answer = self.execute(node, api as i16, version, body).await?;
-        let decode = |api| net::schema::responses::decode(api, version, &mut answer).ok();
-        net::registry::api(api).and_then(decode).ok_or_else(Error::malformed_answer)
+        let mut response = self.execute(node, api as i16, version, body).await?;
+        let decode = |api| net::schema::responses::decode(api, version, &mut response).ok();
+        net::registry::api(api).and_then(decode).ok_or_else(Error::malformed_response)
     }
 
     async fn execute(&self, node: NodeId, key: i16, version: i16, body: BytesMut) -> Result<Bytes> {

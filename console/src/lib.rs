@@ -4,7 +4,7 @@
 //! handlers, ACLs, quotas and audit log in the name of the caller (`kafka.rs`). Figures for which
 //! Kafka has no request come from `observe`, and the same ACLs filter them.
 //!
-//! The shard of a connection reads the request, and shard 0 answers it. Nothing is stored on disk.
+//! The shard of a connection reads the request, and shard 0 responds to it. Nothing is stored on disk.
 
 mod access;
 mod api;
@@ -93,22 +93,22 @@ impl Deref for Console {
 impl Feature for State {
     fn site(&self, broker: &Broker, path: &str) -> Option<Site> {
         let console = http::serves(broker.options(), path).then(|| Console::of(broker.clone()))?;
-        Some(Box::new(move |visit| Box::pin(http::answer(console, visit))))
+        Some(Box::new(move |visit| Box::pin(http::respond(console, visit))))
     }
 
     #[inline(never)]
     fn rpcs(&self) -> &'static [RpcHandler] {
         shards::rpcs! { broker;
-            nodes::CALL, Meta, request => nodes::answer(Console::of(broker), request).await;
-            nodes::BULK_CALL, Meta, request => nodes::answer(Console::of(broker), request).await;
+            nodes::CALL, Meta, request => nodes::respond(Console::of(broker), request).await;
+            nodes::BULK_CALL, Meta, request => nodes::respond(Console::of(broker), request).await;
         }
     }
 
     #[inline(never)]
     fn distrusted_rpcs(&self) -> &'static [RpcHandler] {
         shards::rpcs! { broker;
-            nodes::CALL, Meta, request => nodes::answer_distrusted(Console::of(broker), request).await;
-            nodes::BULK_CALL, Meta, request => nodes::answer_distrusted(Console::of(broker), request).await;
+            nodes::CALL, Meta, request => nodes::respond_to_distrusted(Console::of(broker), request).await;
+            nodes::BULK_CALL, Meta, request => nodes::respond_to_distrusted(Console::of(broker), request).await;
         }
     }
 }

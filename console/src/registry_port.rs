@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use hyper::header::{HOST, ORIGIN, WWW_AUTHENTICATE};
 use net::http::site::{Page, Site, Visit};
-use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
+use net::{HttpRequest, HttpResponse, LocalFuture, Request, Response};
 use serde_json::json;
 use shards::config::SchemaRegistryOptions;
 use shards::connections::listener;
@@ -35,11 +35,11 @@ pub fn open(broker: &Broker, options: &SchemaRegistryOptions) -> io::Result<u16>
 struct Port(Console);
 
 impl net::Service for Port {
-    fn call(&self, _: Request) -> LocalFuture<Answer> {
-        Box::pin(std::future::ready(Answer::Close { reason: "this port serves only HTTP" }))
+    fn call(&self, _: Request) -> LocalFuture<Response> {
+        Box::pin(std::future::ready(Response::Close { reason: "this port serves only HTTP" }))
     }
 
-    fn http(&self, _: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpAnswer> {
+    fn http(&self, _: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpResponse> {
         unreachable!("every path has a site")
     }
 

@@ -1,5 +1,5 @@
 //! The parts of ApiVersions that need only the protocol: client names, the table of versions, and
-//! the answer to an unknown version of ApiVersions (KIP-511). The broker adds the features. Pure;
+//! the response to an unknown version of ApiVersions (KIP-511). The broker adds the features. Pure;
 //! on any shard.
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -14,7 +14,7 @@ use crate::service::Software;
 const SOFTWARE_MAX_CHARS: usize = 255;
 
 /// Whether a client's name or version is well-formed:
-/// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`. An ill-formed one is answered with 42.
+/// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`. An ill-formed one gets error 42.
 fn is_well_formed(text: &str) -> bool {
     let bytes = text.as_bytes();
     let inner = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
@@ -37,7 +37,7 @@ pub(crate) fn from_request(request: &ApiVersionsRequest, version: i16) -> Option
     Some(Software { name: kept(name), version: kept(software) })
 }
 
-/// The entries of an ApiVersions answer: the served and the refused APIs, by key.
+/// The entries of an ApiVersions response: the served and the refused APIs, by key.
 pub fn api_versions() -> Vec<ApiVersion> {
     let entry = |key, min, max| {
         ApiVersion::default().with_api_key(key).with_min_version(min).with_max_version(max)
@@ -51,7 +51,7 @@ pub fn api_versions() -> Vec<ApiVersion> {
     all
 }
 
-/// The answer to an ApiVersions request of an unknown version, in version 0: error 35 and the
+/// The response to an ApiVersions request of an unknown version, in version 0: error 35 and the
 /// supported versions of ApiVersions, so that the client can repeat the request.
 pub(crate) fn unknown_version_body() -> Bytes {
     let mut body = BytesMut::new();
@@ -83,12 +83,12 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_version_is_answered_in_version_0() {
+    fn an_unknown_version_gets_a_response_in_version_0() {
         let mut body = unknown_version_body();
-        let answer = ApiVersionsResponse::decode(&mut body, 0).expect("decodes");
-        assert_eq!(answer.error_code, 35);
+        let response = ApiVersionsResponse::decode(&mut body, 0).expect("decodes");
+        assert_eq!(response.error_code, 35);
         let keys: Vec<_> =
-            answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
+            response.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
         assert_eq!(keys, vec![(18, 0, 5)]);
         assert!(body.is_empty());
     }

@@ -1,7 +1,7 @@
 //! A small Kafka client over `rt` streams, for the command line and tests.
 //!
 //! Sends any request in a version that the caller chooses, one after another or pipelined, and
-//! checks that answers arrive in order. The caller handles retries, metadata and reconnecting.
+//! checks that responses arrive in order. The caller handles retries, metadata and reconnecting.
 //! Responses are checked before they are decoded. Only one task may use a client.
 
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use crate::schema;
 pub enum ClientError {
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// The broker closed the connection, possibly instead of an answer.
+    /// The broker closed the connection, possibly instead of a response.
     #[error("the broker closed the connection")]
     Closed,
     #[error("a request cannot be encoded: {0}")]
@@ -69,8 +69,8 @@ pub struct Client {
     buffer: BytesMut,
     client_id: StrBytes,
     next_correlation_id: i32,
-    /// The correlation id of the next answer.
-    next_answer_id: i32,
+    /// The correlation id of the next response.
+    next_response_id: i32,
 }
 
 impl Client {
@@ -91,7 +91,7 @@ impl Client {
             buffer: BytesMut::new(),
             client_id: StrBytes::from_string(client_id.to_owned()),
             next_correlation_id: 1,
-            next_answer_id: 1,
+            next_response_id: 1,
         }
     }
 
@@ -151,17 +151,17 @@ impl Client {
         let mut attempt = Some(attempt);
         self.choose(kerberos::MECHANISM).await?;
         loop {
-            let (answer, lifetime_ms) = self.send_token(token).await?;
+            let (response, lifetime_ms) = self.send_token(token).await?;
             let Some(next) = attempt else { return Ok(lifetime_ms) };
-            (token, attempt) = next.take(answer.into()).await.map_err(failed)?;
+            (token, attempt) = next.take(response.into()).await.map_err(failed)?;
         }
     }
 
     async fn choose(&mut self, name: &'static str) -> Result<(), ClientError> {
         let handshake = SaslHandshakeRequest::default().with_mechanism(name.into());
-        let answer = self.call(&handshake, 1).await?;
-        if answer.error_code != 0 {
-            let offered = answer.mechanisms;
+        let response = self.call(&handshake, 1).await?;
+        if response.error_code != 0 {
+            let offered = response.mechanisms;
             return Err(ClientError::Login(format!(
                 "the listener refuses {name}; it offers {offered:?}"
             )));
@@ -172,14 +172,14 @@ impl Client {
     /// Returns the broker's token and the lifetime of the session.
     async fn send_token(&mut self, token: impl Into<Bytes>) -> Result<(Bytes, i64), ClientError> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
-        let answer = self.call(&request, 2).await?;
-        match answer.error_code {
-            0 => Ok((answer.auth_bytes, answer.session_lifetime_ms)),
-            _ => Err(ClientError::Login(answer.error_message.unwrap_or_default().to_string())),
+        let response = self.call(&request, 2).await?;
+        match response.error_code {
+            0 => Ok((response.auth_bytes, response.session_lifetime_ms)),
+            _ => Err(ClientError::Login(response.error_message.unwrap_or_default().to_string())),
         }
     }
 
-    /// Sends a request and waits for its answer. Nothing else may be in flight.
+    /// Sends a request and waits for its response. Nothing else may be in flight.
     pub async fn call<R: Request>(
         &mut self,
         request: &R,
@@ -189,7 +189,7 @@ impl Client {
         self.receive::<R>(version).await
     }
 
-    /// Sends a request without waiting. Each request with an answer needs a later
+    /// Sends a request without waiting. Each request with a response needs a later
     /// [`Client::receive`] of its type and version, in the same order.
     pub async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<(), ClientError> {
         let frame = self.encode(request, version)?;
@@ -197,8 +197,8 @@ impl Client {
         self.send_bytes(frame).await
     }
 
-    /// Sends a request that gets no answer (Produce with acks=0).
-    pub async fn send_unanswered<R: Request>(
+    /// Sends a request that gets no response (Produce with acks=0).
+    pub async fn send_without_response<R: Request>(
         &mut self,
         request: &R,
         version: i16,
@@ -207,13 +207,13 @@ impl Client {
         self.send_bytes(frame).await
     }
 
-    /// Receives the next answer, and removes its header.
+    /// Receives the next response, and removes its header.
     async fn receive_body(&mut self, header_version: i16) -> Result<Bytes, ClientError> {
         let mut frame = self.receive_frame().await?;
         let header = ResponseHeader::decode(&mut frame, header_version)
             .map_err(|error| ClientError::Decode(error.to_string()))?;
-        let expected = self.next_answer_id;
-        self.next_answer_id = self.next_answer_id.wrapping_add(1);
+        let expected = self.next_response_id;
+        self.next_response_id = self.next_response_id.wrapping_add(1);
         if header.correlation_id != expected {
             let actual = header.correlation_id;
             return Err(ClientError::WrongCorrelation { expected, actual });
@@ -221,7 +221,7 @@ impl Client {
         Ok(frame)
     }
 
-    /// Receives the next answer.
+    /// Receives the next response.
     pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, ClientError> {
         let mut body = self.receive_body(R::Response::header_version(version)).await?;
         crate::registry::find(R::KEY)

@@ -1,10 +1,10 @@
 //! The loop of a Kafka connection.
 //!
-//! Owns the loop that reads frames, decodes requests, starts them in order and writes answers in
+//! Owns the loop that reads frames, decodes requests, starts them in order and writes responses in
 //! order. Reading and writing are two futures that the connection's only task polls together: first
 //! reading, then writing, and again as long as writing has made room for more reading. So the two
 //! need no wakers for each other; they share the [`Pipeline`]. Holds no borrow across an await.
-//! Connections are closed as in kafka-semantics.md section 1: an invalid request gets no answer.
+//! Connections are closed as in kafka-semantics.md section 1: an invalid request gets no response.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{poll_fn, Future};
@@ -28,7 +28,7 @@ use crate::pipeline::{Entry, Pipeline, State, ALL_COMMITS_MAX_BYTES};
 use crate::produce::{self, ProduceQueue, Start};
 use crate::request_log::Summary;
 use crate::responses::Responses;
-use crate::service::{Answer, ConnectionContext, Request, Service};
+use crate::service::{ConnectionContext, Request, Response, Service};
 use crate::stats::add;
 use crate::tls::Transport;
 use crate::{api_versions, http, schema};
@@ -165,7 +165,7 @@ const TURN_MAX_BYTES: usize = 512 * 1024;
 const ELEMENTS_FREE: u32 = 1024;
 /// The same for a Produce request, of which a connection may have many in flight.
 const PRODUCE_ELEMENTS_FREE: u32 = 16;
-/// The approximate memory for an array element in the decoded request and its answer.
+/// The approximate memory for an array element in the decoded request and its response.
 const ELEMENT_BYTES: usize = 512;
 
 /// A request that holds no more than this stays in the shard's budget, however long it waits.
@@ -296,7 +296,7 @@ impl Connection {
         }
     }
 
-    /// Runs both halves until reading has ended and all requests in flight are answered, or until
+    /// Runs both halves until reading has ended and all requests in flight have their responses, or until
     /// their time is over.
     async fn run(&self, frames: FrameReader, login: Option<Box<Login>>) -> Ended {
         let ended = Cell::new(None);
@@ -305,7 +305,7 @@ impl Connection {
                 ended.set(Some(self.read_requests(frames, login).await));
                 self.pipeline.borrow_mut().closed = true;
             });
-            let mut writing = pin!(self.write_answers());
+            let mut writing = pin!(self.write_responses());
             let (mut is_reading, mut is_writing) = (true, true);
             poll_fn(|context| {
                 for _ in 0..ROUNDS_MAX {
@@ -368,7 +368,7 @@ impl Connection {
             self.receive_time.set(frames.receive_time);
             let started = match login.as_deref_mut() {
                 Some(login) if login.expects_bare_token() => {
-                    Box::pin(self.answer_bare_token(login, &frame)).await
+                    Box::pin(self.respond_to_bare_token(login, &frame)).await
                 }
                 login => self.start(frame, charge, login).await,
             };
@@ -399,7 +399,7 @@ impl Connection {
         let destination = self.context.affinity.borrow().destination();
         self.await_frame(frames).await?;
         if let Some(to) = destination {
-            // A client that waits for each answer has no request in flight when its next one arrives.
+            // A client that waits for each response has no request in flight when its next one arrives.
             if self.is_idle() && login.is_none_or(Login::is_authenticated) {
                 if self.service.allows_move(to) {
                     let (unread, session) = (frames.take_buffer(), login.and_then(Login::session));
@@ -411,15 +411,15 @@ impl Connection {
         frames.next(self).await
     }
 
-    async fn answer_bare_token(&self, login: &mut Login, token: &[u8]) -> Result<(), Ended> {
+    async fn respond_to_bare_token(&self, login: &mut Login, token: &[u8]) -> Result<(), Ended> {
         // After this the writing half has nothing to send.
         self.turn(ApiKey::SaslAuthenticate, token.len()).await?;
-        let answer = login.exchange(token).await.map_err(|_| Ended::Stopped(LOGIN_FAILED))?;
-        if !login.answers_bare_token() {
+        let response = login.exchange(token).await.map_err(|_| Ended::Stopped(LOGIN_FAILED))?;
+        if !login.responds_to_bare_token() {
             return Ok(());
         }
-        let mut frame = (answer.len() as u32).to_be_bytes().to_vec();
-        frame.extend(answer);
+        let mut frame = (response.len() as u32).to_be_bytes().to_vec();
+        frame.extend(response);
         Ok(self.stream.write_all(&mut vec![frame.into()]).await?)
     }
 
@@ -468,7 +468,7 @@ impl Connection {
         self.judge_holdings(size_bytes);
         let started = self.round_time();
         let of_login = match login {
-            Some(login) => login.answer(&body, version).await.map_err(Ended::Stopped)?,
+            Some(login) => login.respond(&body, version).await.map_err(Ended::Stopped)?,
             None => None,
         };
         self.context.request_bytes.set(charge.bytes());
@@ -483,7 +483,7 @@ impl Connection {
         };
         let summary = Summary::of(&request);
         let state = match of_login {
-            Some(response) => State::Done(Box::new(Answer::Message(*response))),
+            Some(response) => State::Done(Box::new(Response::Message(*response))),
             None => self.begin(request, started).await,
         };
         let entry = Entry::new(api, version, correlation_id, size_bytes, started, state, charge);
@@ -542,8 +542,8 @@ impl Connection {
     /// once. The writing half does all later polls.
     async fn call(&self, request: Request) -> State {
         let mut state = State::Running(self.service.call(request));
-        poll_fn(|context| match state.poll_answer(context) {
-            Poll::Ready(answer) => Poll::Ready(State::Done(Box::new(answer))),
+        poll_fn(|context| match state.poll_response(context) {
+            Poll::Ready(response) => Poll::Ready(State::Done(Box::new(response))),
             Poll::Pending if self.context.delays_next_request.get() => Poll::Pending,
             Poll::Pending => Poll::Ready(std::mem::replace(&mut state, State::Taken)),
         })
@@ -610,7 +610,7 @@ impl Connection {
 
     /// Ends when no request is in flight and no more will arrive, or when the broker closes the
     /// connection.
-    async fn write_answers(&self) {
+    async fn write_responses(&self) {
         let (mut responses, mut written) = (Responses::default(), Vec::new());
         let mut timer = self.shard.sleep_until(rt::Instant::ZERO);
         while let Some(mut entry) = self.next_entry().await {
@@ -680,7 +680,7 @@ impl Connection {
         .await
     }
 
-    /// Waits for the answer. If the client is gone, a Fetch is dropped, and all other requests run
+    /// Waits for the response. If the client is gone, a Fetch is dropped, and all other requests run
     /// to their end.
     async fn respond(&self, entry: &mut Entry, responses: &mut Responses, timer: &mut rt::Sleep) {
         let is_fetch = entry.api.is_fetch();
@@ -734,8 +734,8 @@ impl Connection {
                 ready!(responses.poll_add(entry, |body| queue.poll_oldest(context, body)))
             }
             _ => {
-                let answer = ready!(entry.state.poll_answer(context));
-                responses.add(entry, answer)
+                let response = ready!(entry.state.poll_response(context));
+                responses.add(entry, response)
             }
         };
         if let Err(reason) = added {
@@ -746,7 +746,7 @@ impl Connection {
 
     fn finish(&self, entry: Entry, now: rt::Instant) {
         let latency = now.saturating_since(entry.started);
-        self.network.stats.answered(entry.api.key, latency);
+        self.network.stats.record_response(entry.api.key, latency);
         if let Some(summary) = &entry.summary {
             summary.write(&entry, &self.context, latency);
         }

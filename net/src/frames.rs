@@ -195,7 +195,7 @@ impl FrameReader {
     }
 
     /// The next frame, without its length field, and its charge. Header errors are returned at
-    /// once, except one that needs an answer: then the whole frame is read first.
+    /// once, except one that needs a response: then the whole frame is read first.
     pub(crate) async fn next(
         &mut self,
         idleness: &impl Idleness,

@@ -34,7 +34,7 @@ pub enum HeaderError {
     /// The API is served, but not in this version. The connection is closed.
     #[error("version {version} of {key:?} is not supported")]
     UnknownVersion { key: ApiKey, version: i16 },
-    /// An unknown version of ApiVersions. It is answered in version 0 (KIP-511).
+    /// An unknown version of ApiVersions. It gets a response in version 0 (KIP-511).
     #[error("version {version} of ApiVersions is unknown")]
     UnknownApiVersions { version: i16, correlation_id: i32 },
     /// The API is advertised, but `refused.rs` has it instead of the registry.

@@ -53,7 +53,7 @@ pub use login::log_in;
 pub use moving::Moving;
 pub use security::tls;
 pub use service::{
-    Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request, Service, Software,
+    ConnectionContext, HttpRequest, HttpResponse, LocalFuture, Request, Response, Service, Software,
 };
 pub use stats::Stats;
 

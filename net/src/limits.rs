@@ -2,7 +2,7 @@
 //!
 //! [`Network`] is the state that all connections of one shard share. Limits have their unit in the
 //! name or are `Duration`s. The memory budget counts the bytes of requests from their arrival to
-//! their answer, and the bytes of answers until they are sent. When it is used up, large frames are
+//! their response, and the bytes of responses until they are sent. When it is used up, large frames are
 //! no longer read, so TCP slows the clients down. Small frames are always read, because heartbeats
 //! must not be delayed.
 
@@ -37,18 +37,18 @@ pub struct Limits {
     pub in_flight_max: usize,
     /// The maximum bytes of these requests. One request is always allowed.
     pub in_flight_max_bytes: usize,
-    /// Answers that are ready at the same time are written together, up to this number of bytes.
+    /// Responses that are ready at the same time are written together, up to this number of bytes.
     pub write_together_max_bytes: usize,
-    /// The maximum time for which a client may accept no bytes of an answer.
+    /// The maximum time for which a client may accept no bytes of a response.
     pub write_stall: Duration,
     /// The same while memory is short. It then also applies to a large frame of which no bytes
-    /// arrive, and to the whole of a long answer of the console.
+    /// arrive, and to the whole of a long response of the console.
     pub stall_when_short: Duration,
     /// How long requests in flight may run after the client has gone or was refused.
     pub linger: Duration,
     /// The time for a TLS handshake, and again for the first SASL login. See [`Network::allow_slow_logins`] for more.
     pub login: Duration,
-    /// Whether GET, HEAD, POST, PUT, PATCH and DELETE on the Kafka port are answered as HTTP.
+    /// Whether GET, HEAD, POST, PUT, PATCH and DELETE on the Kafka port are served as HTTP.
     pub http_sniffing: bool,
     pub http_body_max_bytes: usize,
     /// An HTTP connection without a completed request for this long is closed.
@@ -85,9 +85,9 @@ pub struct Network {
     pub phases: Rc<Phases>,
     pub logins: Rc<crate::logins::Logins>,
     pub memory: MemoryBudget,
-    /// For answers that describe state, which may be far larger than their requests. They count in `memory` too
+    /// For responses that describe state, which may be far larger than their requests. They count in `memory` too
     /// while they are sent.
-    pub answers: MemoryBudget,
+    pub responses: MemoryBudget,
     /// For failed handshakes and logins.
     pub refusal_lines: Rc<LineBudget>,
     /// For requests that ACLs deny.
@@ -134,7 +134,7 @@ impl Network {
             phases: Rc::default(),
             logins: Rc::default(),
             memory: MemoryBudget::new(memory_max_bytes),
-            answers: MemoryBudget::new(memory_max_bytes.div_ceil(4)),
+            responses: MemoryBudget::new(memory_max_bytes.div_ceil(4)),
             lingering: Pool::default(),
             refusal_lines: Rc::default(),
             denial_lines: Rc::default(),
@@ -232,12 +232,12 @@ impl LineBudget {
     }
 }
 
-/// The memory that requests and answers of one shard use. Invariant: `used` is the sum of the live
+/// The memory that requests and responses of one shard use. Invariant: `used` is the sum of the live
 /// charges, and at most one of them has each overdraft.
 ///
 /// Large frames are read only while there is room. If the budget were used up by incomplete frames,
 /// they would wait for each other. So one request at a time may exceed it (the overdraft), from its
-/// frame to its answer. Frames that arrive slowly have an overdraft of their own, because they keep
+/// frame to its response. Frames that arrive slowly have an overdraft of their own, because they keep
 /// it for long. Memory is therefore limited by the budget, two frames, the small frames, and a
 /// reserve for responses.
 #[derive(Clone)]

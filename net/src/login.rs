@@ -1,10 +1,10 @@
 //! The SASL state of one connection: SaslHandshake (key 17) and SaslAuthenticate (key 36). KIP-43,
 //! KIP-152, KIP-368 (re-authentication).
 //!
-//! The connection asks [`Login::admit`] before it decodes a request, and has SASL requests answered
+//! The connection asks [`Login::admit`] before it decodes a request, and has SASL requests handled
 //! here before it reads the next frame. Until a login succeeds, only one ApiVersions request reaches
 //! the broker. Departure: during an exchange, a request of any API but these three closes the
-//! connection without an answer, because it is not decoded.
+//! connection without a response, because it is not decoded.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -118,7 +118,7 @@ impl Login {
         matches!(self.step, Step::Requests)
     }
 
-    /// The connection must be closed after the last answer.
+    /// The connection must be closed after the last response.
     pub(crate) fn has_failed(&self) -> bool {
         matches!(self.step, Step::Failed)
     }
@@ -128,7 +128,7 @@ impl Login {
     }
 
     /// Kafka sends no frame after the last token of GSSAPI, and clients would take one for a response.
-    pub(crate) fn answers_bare_token(&self) -> bool {
+    pub(crate) fn responds_to_bare_token(&self) -> bool {
         !(self.is_authenticated() && self.mechanism == kerberos::MECHANISM)
     }
 
@@ -203,9 +203,9 @@ impl Login {
         Ok(())
     }
 
-    /// Answers an admitted request whose turn has come, unless it is for the broker. Fails like
+    /// Responds to an admitted request whose turn has come, unless it is for the broker. Fails like
     /// [`Login::admit`]: the session may have expired while the request waited.
-    pub(crate) async fn answer(
+    pub(crate) async fn respond(
         &mut self,
         body: &RequestKind,
         version: i16,

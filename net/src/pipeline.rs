@@ -1,11 +1,11 @@
-//! The order of requests on one connection: decides which request may start, and whose answer is
+//! The order of requests on one connection: decides which request may start, and whose response is
 //! next.
 //!
 //! A pure state machine between the reading and the writing half of a connection. Requests enter in
 //! order of arrival and leave in that order. A request starts when no other one is in flight. Only
 //! consecutive Produce requests overlap, and so do consecutive OffsetCommit requests, up to a limit
-//! of their number and bytes. A request is in flight until its answer is written, so a client that
-//! does not read its answers is not served further. Invariant: all requests in flight have one API.
+//! of their number and bytes. A request is in flight until its response is written, so a client that
+//! does not read its responses is not served further. Invariant: all requests in flight have one API.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll};
@@ -16,7 +16,7 @@ use crate::limits::{Charge, Limits};
 use crate::pool::Loan;
 use crate::registry::Api;
 use crate::request_log::Summary;
-use crate::service::{Answer, LocalFuture};
+use crate::service::{LocalFuture, Response};
 
 /// Commits overlap while those of the whole node have fewer bytes than this: 37,000 offsets at most.
 /// A coordinator rejects all commits while 65,536 offsets wait for its log.
@@ -24,7 +24,7 @@ pub(crate) const ALL_COMMITS_MAX_BYTES: usize = 512 << 10;
 /// The same for one connection.
 const COMMITS_MAX_BYTES: usize = 64 << 10;
 
-/// A request from its start until its answer is written.
+/// A request from its start until its response is written.
 pub(crate) struct Entry {
     pub api: &'static Api,
     pub version: i16,
@@ -32,7 +32,7 @@ pub(crate) struct Entry {
     pub size_bytes: usize,
     pub started: rt::Instant,
     pub state: State,
-    /// Its bytes count until the answer is ready, and its overdraft until that is written.
+    /// Its bytes count until the response is ready, and its overdraft until that is written.
     pub charge: Charge,
     /// What it has of the pool for lingering requests, in place of that charge.
     pub loan: Option<Loan>,
@@ -65,24 +65,24 @@ impl Entry {
 }
 
 pub(crate) enum State {
-    Running(LocalFuture<Answer>),
-    /// Boxed, because an entry is moved several times, and an answer is large.
-    Done(Box<Answer>),
+    Running(LocalFuture<Response>),
+    /// Boxed, because an entry is moved several times, and a response is large.
+    Done(Box<Response>),
     /// It is in the connection's queue of Produce requests.
     Queued,
-    /// The writing half has the answer.
+    /// The writing half has the response.
     Taken,
 }
 
 impl State {
-    /// Takes the answer when it is ready. Must not be called again after that.
-    pub(crate) fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Answer> {
+    /// Takes the response when it is ready. Must not be called again after that.
+    pub(crate) fn poll_response(&mut self, context: &mut Context<'_>) -> Poll<Response> {
         match std::mem::replace(self, State::Taken) {
-            State::Done(answer) => Poll::Ready(*answer),
-            State::Running(mut answer) => {
-                let polled = answer.as_mut().poll(context);
+            State::Done(response) => Poll::Ready(*response),
+            State::Running(mut response) => {
+                let polled = response.as_mut().poll(context);
                 if polled.is_pending() {
-                    *self = State::Running(answer);
+                    *self = State::Running(response);
                 }
                 polled
             }
@@ -104,7 +104,7 @@ pub(crate) struct Pipeline {
     pub closed: bool,
     /// Whether the client is gone.
     pub hung_up: bool,
-    /// Why the broker closes the connection. Later requests are not started, and later answers are
+    /// Why the broker closes the connection. Later requests are not started, and later responses are
     /// not sent.
     pub stopped: Option<&'static str>,
 }
@@ -132,12 +132,12 @@ impl Pipeline {
         self.queue.push_back(entry);
     }
 
-    /// Action: takes the oldest request, to write its answer.
+    /// Action: takes the oldest request, to write its response.
     pub(crate) fn take(&mut self) -> Option<Entry> {
         self.queue.pop_front()
     }
 
-    /// Event: the answer of a taken request is not ready, so the request returns to its place.
+    /// Event: the response of a taken request is not ready, so the request returns to its place.
     pub(crate) fn put_back(&mut self, entry: Entry) {
         self.queue.push_front(entry);
     }
@@ -147,7 +147,7 @@ impl Pipeline {
         self.queue.iter_mut()
     }
 
-    /// Event: the answer of a taken request is written, or was dropped.
+    /// Event: the response of a taken request is written, or was dropped.
     pub(crate) fn finished(&mut self, size_bytes: usize) {
         self.in_flight -= 1;
         self.in_flight_bytes -= size_bytes;

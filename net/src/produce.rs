@@ -46,7 +46,7 @@ pub enum Reply {
     Written,
     /// No response (acks=0).
     None,
-    /// As [`crate::Answer::Close`].
+    /// As [`crate::Response::Close`].
     Close { reason: &'static str },
 }
 

@@ -1,4 +1,4 @@
-//! Appends big-endian numbers to a buffer, for the answers to Produce and Fetch.
+//! Appends big-endian numbers to a buffer, for the responses to Produce and Fetch.
 //!
 //! `bytes::BufMut` does the same, but without link-time optimisation each of its numbers costs two
 //! calls. These methods are inlined. Pure; on any shard.

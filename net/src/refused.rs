@@ -1,4 +1,4 @@
-//! The APIs of Kafka 4.4 whose features this broker lacks. They are advertised and answered with
+//! The APIs of Kafka 4.4 whose features this broker lacks. They are advertised, and get a response with
 //! UNSUPPORTED_VERSION (35), as Kafka does for a feature that is switched off.
 //!
 //! Monitors guess a broker's release from its table of APIs, and take one with gaps for Kafka 0.11.
@@ -32,7 +32,7 @@ pub struct RefusedApi {
 enum Layout {
     /// The throttle time, the error code and the message.
     Error,
-    /// Only Kafka's brokers send these, and their answers are empty.
+    /// Only Kafka's brokers send these, and their responses are empty.
     BetweenBrokers,
 }
 
@@ -69,8 +69,8 @@ pub(crate) fn find(key: i16, version: i16) -> Option<&'static RefusedApi> {
     REFUSED.iter().find(|api| api.key == key && api.versions.contains(&version))
 }
 
-/// The answer to a request frame with its header: all bytes after the correlation id.
-pub(crate) fn answer(frame: &[u8]) -> Result<Bytes, Malformed> {
+/// The response to a request frame with its header: all bytes after the correlation id.
+pub(crate) fn response(frame: &[u8]) -> Result<Bytes, Malformed> {
     let mut request = Reader::new(frame);
     let (key, version, _) = (request.i16()?, request.i16()?, request.i32()?);
     let api = find(key, version).ok_or(Malformed)?;
@@ -106,7 +106,7 @@ mod tests {
             for version in api.versions.clone() {
                 // One group "g", with partition 7 of topic "t".
                 let rest = b"\0\x02\x02g\x02\x02t\x02\0\0\0\x07\0\0\0";
-                let mut body = answer(&frame(api.key, version, rest)).unwrap().slice(1..);
+                let mut body = response(&frame(api.key, version, rest)).unwrap().slice(1..);
                 let shown = format!("{:?}", ResponseKind::decode(key, &mut body, version).unwrap());
                 let has_error = shown.contains("error_code: 35")
                     || matches!(api.layout, Layout::BetweenBrokers);

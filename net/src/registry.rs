@@ -1,6 +1,6 @@
 //! The one table of the served APIs: key, versions Kafka 4.4 advertises, versions served here.
 //!
-//! ApiVersions answers, the checks of request headers and the header formats all use this table.
+//! ApiVersions responses, the checks of request headers and the header formats all use this table.
 //! APIs that Kafka 4.4 has and this broker has not are in `refused.rs`. The ranges are those
 //! of Kafka 4.4.0. Golden files contain the table: `net/tests/golden/apis.txt`, and
 //! `docs/reference/kafka-apis.md` for users. Constant data, on every shard.
@@ -14,7 +14,7 @@ const NEVER: i16 = i16::MAX;
 /// API. The number of elements (`schema`), not the length, limits the memory of a decoded frame.
 pub const FRAME_MAX_BYTES: u32 = 100 * 1024 * 1024;
 
-/// One API. `served_min >= min`; the handlers answer all of `served_min..=max`.
+/// One API. `served_min >= min`; the handlers serve all of `served_min..=max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Api {
     /// The key that opens a request header.
@@ -23,7 +23,7 @@ pub struct Api {
     pub min: i16,
     /// Highest version Kafka 4.4 advertises.
     pub max: i16,
-    /// The lowest version that is answered. It differs from `min` only for Produce: librdkafka
+    /// The lowest version that is served. It differs from `min` only for Produce: librdkafka
     /// compresses only if versions 0 to 2 of Produce are advertised.
     pub served_min: i16,
     /// First version with compact lengths and tagged fields, in header and body.
@@ -36,7 +36,7 @@ impl Api {
         format!("{:?}", self.key)
     }
 
-    /// Whether a request of this version gets an answer.
+    /// Whether a request of this version gets a response.
     pub fn serves(&self, version: i16) -> bool {
         (self.served_min..=self.max).contains(&version)
     }
@@ -52,7 +52,7 @@ impl Api {
     }
 
     /// The version of the response header, 0 or 1. Always 0 for ApiVersions, because a client reads
-    /// that answer before it knows the broker's versions (KIP-511).
+    /// that response before it knows the broker's versions (KIP-511).
     pub fn response_header_version(&self, version: i16) -> i16 {
         i16::from(self.is_flexible(version) && self.key != ApiKey::ApiVersions)
     }
@@ -152,7 +152,7 @@ pub fn api(key: ApiKey) -> Option<&'static Api> {
     find(key as i16)
 }
 
-/// The APIs in an ApiVersions answer.
+/// The APIs in an ApiVersions response.
 pub fn advertised() -> impl Iterator<Item = &'static Api> {
     APIS.iter()
 }

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::header;
 use crate::pipeline::Entry;
 use crate::produce::Reply;
-use crate::service::Answer;
+use crate::service::Response;
 
 /// A longer buffer is not used again, because no budget counts it while the connection is idle.
 const KEPT_MAX_BYTES: usize = 16 << 10;
@@ -34,19 +34,19 @@ impl Responses {
         &mut self.parts
     }
 
-    /// Adds the frame of an answer. An error is the reason to close the connection.
-    pub(crate) fn add(&mut self, entry: &Entry, answer: Answer) -> Result<(), &'static str> {
-        match answer {
-            Answer::None => {}
-            Answer::Close { reason } => return Err(reason),
-            Answer::Encoded(body) => {
+    /// Adds the frame of a response. An error is the reason to close the connection.
+    pub(crate) fn add(&mut self, entry: &Entry, response: Response) -> Result<(), &'static str> {
+        match response {
+            Response::None => {}
+            Response::Close { reason } => return Err(reason),
+            Response::Encoded(body) => {
                 let (start, body_bytes) = (self.begin(entry), body.iter().map(Bytes::len).sum());
                 self.end(start, body_bytes);
                 self.cut();
                 self.parts.extend(body.into_iter().filter(|part| !part.is_empty()));
                 self.parts_bytes += body_bytes;
             }
-            Answer::Message(message) => {
+            Response::Message(message) => {
                 let (start, api, version) = (self.begin(entry), entry.api, entry.version);
                 if let Err(error) = message.encode(&mut self.tail, version) {
                     // A handler has set a field that does not exist in this version. This is a bug, not a

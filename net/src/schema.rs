@@ -27,7 +27,7 @@ pub(crate) const ELEMENTS_MAX: u32 = 1 << 19;
 const STRING_MAX_BYTES: usize = i16::MAX as usize;
 
 /// The most bytes that copies of the longest string may take if there is one for each element. Requests
-/// name a thing once and then list its parts, and answers and messages often repeat the name for each
+/// name a thing once and then list its parts, and responses and messages often repeat the name for each
 /// part. All elements with the longest legal name of a topic stay below.
 const COPIES_MAX_BYTES: u64 = 256 << 20;
 

@@ -1,7 +1,7 @@
 //! The interface between connections and the broker.
 //!
 //! A connection decodes a frame into a [`Request`] and passes it to the [`Service`] of its shard,
-//! which returns an [`Answer`]. All of this stays on the shard of the connection: the service sends
+//! which returns an [`Response`]. All of this stays on the shard of the connection: the service sends
 //! copies to other shards if they need data.
 
 use std::any::Any;
@@ -38,7 +38,7 @@ pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 /// One decoded Kafka request.
 ///
 /// Strings and byte fields of `client_id` and `body` are slices of the socket buffer. Copy what is
-/// needed after the answer, because a slice keeps the whole buffer in memory.
+/// needed after the response, because a slice keeps the whole buffer in memory.
 #[derive(Debug)]
 pub struct Request {
     pub api_key: ApiKey,
@@ -53,35 +53,35 @@ pub struct Request {
     pub context: Rc<ConnectionContext>,
 }
 
-/// The answer to a request. The connection adds the length and the response header.
+/// The response to a request. The connection adds the length and the response header.
 #[derive(Debug)]
 #[expect(
     clippy::large_enum_variant,
     reason = "an answer is moved once; boxing it would allocate per request"
 )]
-pub enum Answer {
+pub enum Response {
     /// The codec encodes this message in the request's version.
     Message(ResponseKind),
     /// The encoded body in slices, sent without a copy.
     Encoded(Vec<Bytes>),
-    /// No answer is sent (a successful Produce with acks=0).
+    /// No response is sent (a successful Produce with acks=0).
     None,
-    /// The connection is closed after the earlier answers were sent; this request gets no answer.
+    /// The connection is closed after the earlier responses were sent; this request gets no response.
     Close { reason: &'static str },
 }
 
 /// The broker as a connection sees it. One per shard.
 pub trait Service {
-    /// Answers one request. Requests of one connection are started in order of arrival, each after
-    /// the previous one was answered; only consecutive Produce or OffsetCommit requests overlap.
+    /// Responds to one request. Requests of one connection are started in order of arrival, each after
+    /// the previous one got its response; only consecutive Produce or OffsetCommit requests overlap.
     /// The future is
     /// polled once when the request starts, so everything that must keep the order (such as sending
     /// batches to shards) must happen before its first await, or else while it has set
     /// [`ConnectionContext::delays_next_request`]. After that it is polled when its
-    /// request is the oldest unanswered one. If the client goes away, a Fetch or ShareFetch is dropped at an
-    /// await. All other requests run to their end for a limited time, and their answer is
+    /// request is the oldest one without a response. If the client goes away, a Fetch or ShareFetch is dropped at an
+    /// await. All other requests run to their end for a limited time, and their response is
     /// discarded.
-    fn call(&self, request: Request) -> LocalFuture<Answer>;
+    fn call(&self, request: Request) -> LocalFuture<Response>;
 
     /// The queue for the Produce requests of a connection. Without one, they go through [`Service::call`].
     fn produce_queue(&self, _context: &Rc<ConnectionContext>) -> Option<Box<dyn ProduceQueue>> {
@@ -98,10 +98,10 @@ pub trait Service {
         Box::pin(std::future::ready(None))
     }
 
-    /// Answers one HTTP request that arrived on the Kafka port or on the admin listener.
-    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer>;
+    /// Responds to one HTTP request that arrived on the Kafka port or on the admin listener.
+    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpResponse>;
 
-    /// What answers the HTTP requests for this path, if [`Service::http`] does not.
+    /// What serves the HTTP requests for this path, if [`Service::http`] does not.
     fn site(&self, _path: &str) -> Option<crate::http::site::Site> {
         None
     }
@@ -399,18 +399,18 @@ pub struct HttpRequest {
     pub token: Option<security::Secret>,
 }
 
-/// An HTTP answer. Length, date and connection headers are added when it is sent.
+/// An HTTP response. Length, date and connection headers are added when it is sent.
 #[derive(Debug)]
-pub struct HttpAnswer {
+pub struct HttpResponse {
     pub status: u16,
     pub content_type: &'static str,
     pub body: Bytes,
 }
 
-impl HttpAnswer {
-    /// A plain text answer.
-    pub fn text(status: u16, body: impl Into<String>) -> HttpAnswer {
+impl HttpResponse {
+    /// A plain text response.
+    pub fn text(status: u16, body: impl Into<String>) -> HttpResponse {
         let body = Bytes::from(body.into());
-        HttpAnswer { status, content_type: "text/plain; charset=utf-8", body }
+        HttpResponse { status, content_type: "text/plain; charset=utf-8", body }
     }
 }

@@ -21,7 +21,7 @@ pub struct Stats {
     /// Closed because the client sent an invalid frame, header or body.
     pub connections_refused: Cell<u64>,
     pub connections_idle_closed: Cell<u64>,
-    /// Closed because a frame arrived too slowly, or the client did not read its answers.
+    /// Closed because a frame arrived too slowly, or the client did not read its responses.
     pub connections_stalled_closed: Cell<u64>,
     pub tls_hellos: Cell<u64>,
     pub tls_failures: Cell<u64>,
@@ -40,7 +40,7 @@ pub struct Stats {
 #[derive(Debug, Default)]
 struct ApiStats {
     requests: u64,
-    /// Microseconds from the start of a request until its answer is written. Created at the first
+    /// Microseconds from the start of a request until its response is written. Created at the first
     /// request, because a histogram needs about 30 KiB.
     latency: Option<Histogram<u64>>,
 }
@@ -76,7 +76,7 @@ impl Stats {
         }
     }
 
-    pub(crate) fn answered(&self, key: ApiKey, latency: Duration) {
+    pub(crate) fn record_response(&self, key: ApiKey, latency: Duration) {
         let Ok(row) = APIS.binary_search_by_key(&(key as i16), |api| api.key as i16) else {
             return;
         };
@@ -166,8 +166,8 @@ mod tests {
     fn a_snapshot_is_send_and_contains_only_called_apis() {
         fn is_send<T: Send>(_: &T) {}
         let stats = Stats::new();
-        stats.answered(ApiKey::Fetch, Duration::from_micros(250));
-        stats.answered(ApiKey::Fetch, Duration::from_secs(100_000));
+        stats.record_response(ApiKey::Fetch, Duration::from_micros(250));
+        stats.record_response(ApiKey::Fetch, Duration::from_secs(100_000));
         let snapshot = stats.snapshot();
         is_send(&snapshot);
         assert_eq!(snapshot.apis.len(), 1);

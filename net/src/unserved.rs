@@ -1,6 +1,6 @@
 //! Tells the operator of clients that use a version of an API which is not served.
 //!
-//! Their connections are closed without an answer, as by Kafka, so the log is the only place that names the reason.
+//! Their connections are closed without a response, as by Kafka, so the log is the only place that names the reason.
 //! Each API, version and client id is logged once a minute, by any shard.
 
 use std::collections::BTreeSet;

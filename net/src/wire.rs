@@ -1,4 +1,4 @@
-//! Encodes Produce and Fetch answers for every served version, without the codec.
+//! Encodes Produce and Fetch responses for every served version, without the codec.
 //!
 //! The codec would copy the records of a Fetch into one buffer. Here they stay slices between the
 //! other fields, and are sent with one vectored write. Fields that do not exist in a version are
@@ -17,9 +17,9 @@ use crate::put::Put;
 /// Records up to this size are copied, which is cheaper than another slice.
 pub(crate) const COPY_MAX_BYTES: usize = 512;
 
-/// The body of a Fetch answer.
+/// The body of a Fetch response.
 #[derive(Debug, Clone, PartialEq)]
-pub struct FetchAnswer {
+pub struct FetchResponseBody {
     pub throttle_time_ms: i32,
     pub error: ErrorCode,
     /// 0 without a session.
@@ -100,9 +100,9 @@ pub struct NodeEndpoint {
     pub rack: Option<StrBytes>,
 }
 
-/// The body of a Produce answer.
+/// The body of a Produce response.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ProduceAnswer {
+pub struct ProduceResponseBody {
     pub topics: Vec<ProduceTopic>,
     pub throttle_time_ms: i32,
     pub node_endpoints: Vec<NodeEndpoint>,
@@ -153,17 +153,17 @@ pub struct RefusedRecord {
     pub message: Option<String>,
 }
 
-/// Encodes a Fetch answer without copying large records.
-pub fn encode_fetch(answer: FetchAnswer, version: i16) -> Vec<Bytes> {
+/// Encodes a Fetch response without copying large records.
+pub fn encode_fetch(response: FetchResponseBody, version: i16) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(256);
     let mut writer = Writer::new(&mut head, version >= 12);
-    writer.head.put_i32(answer.throttle_time_ms);
+    writer.head.put_i32(response.throttle_time_ms);
     if version >= 7 {
-        writer.head.put_i16(answer.error.code());
-        writer.head.put_i32(answer.session_id);
+        writer.head.put_i16(response.error.code());
+        writer.head.put_i32(response.session_id);
     }
-    writer.count(answer.topics.len());
-    for topic in answer.topics {
+    writer.count(response.topics.len());
+    for topic in response.topics {
         writer.topic(&topic.name, topic.id, version);
         writer.count(topic.partitions.len());
         for partition in topic.partitions {
@@ -171,18 +171,18 @@ pub fn encode_fetch(answer: FetchAnswer, version: i16) -> Vec<Bytes> {
         }
         writer.tags(0);
     }
-    writer.node_endpoints(&answer.node_endpoints, version >= 16);
+    writer.node_endpoints(&response.node_endpoints, version >= 16);
     writer.finish()
 }
 
-/// Encodes a Produce answer.
-pub fn encode_produce(answer: &ProduceAnswer, version: i16) -> Vec<Bytes> {
+/// Encodes a Produce response.
+pub fn encode_produce(response: &ProduceResponseBody, version: i16) -> Vec<Bytes> {
     let mut body = BytesMut::new();
-    let mut writer = ProduceWriter::new(&mut body, version, answer.topics.len());
-    for topic in &answer.topics {
+    let mut writer = ProduceWriter::new(&mut body, version, response.topics.len());
+    for topic in &response.topics {
         writer.topic(&topic.name, topic.id, topic.partitions.iter().cloned());
     }
-    writer.finish(answer.throttle_time_ms, &answer.node_endpoints);
+    writer.finish(response.throttle_time_ms, &response.node_endpoints);
     vec![body.freeze()]
 }
 

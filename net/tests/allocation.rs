@@ -10,8 +10,8 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use chronik_net::{
-    registry, schema, serve_connection, Answer, HttpAnswer, HttpRequest, Limits, LocalFuture,
-    Network, Request, RequestKind, Service,
+    registry, schema, serve_connection, HttpRequest, HttpResponse, Limits, LocalFuture, Network,
+    Request, RequestKind, Response, Service,
 };
 
 /// Records the largest single allocation.
@@ -69,16 +69,16 @@ fn lies() -> Vec<Vec<u8>> {
 struct Refusing;
 
 impl Service for Refusing {
-    fn call(&self, _request: Request) -> LocalFuture<Answer> {
-        Box::pin(async { Answer::Close { reason: "the test answers nothing" } })
+    fn call(&self, _request: Request) -> LocalFuture<Response> {
+        Box::pin(async { Response::Close { reason: "the test answers nothing" } })
     }
 
     fn http(
         &self,
         _request: HttpRequest,
         _: chronik_net::service::Proofs,
-    ) -> LocalFuture<HttpAnswer> {
-        Box::pin(async { HttpAnswer::text(404, "") })
+    ) -> LocalFuture<HttpResponse> {
+        Box::pin(async { HttpResponse::text(404, "") })
     }
 }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use chronik_net::client::Client;
 use chronik_net::listener::{Listener, Sasl};
 use chronik_net::{
-    serve_on_listener, Answer, HttpAnswer, HttpRequest, Limits, LocalFuture, Network, Request,
+    serve_on_listener, HttpRequest, HttpResponse, Limits, LocalFuture, Network, Request, Response,
     Service,
 };
 use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
@@ -74,12 +74,12 @@ impl Users for Empty {
 }
 
 impl Service for Empty {
-    fn call(&self, _: Request) -> LocalFuture<Answer> {
-        Box::pin(async { Answer::None })
+    fn call(&self, _: Request) -> LocalFuture<Response> {
+        Box::pin(async { Response::None })
     }
 
-    fn http(&self, _: HttpRequest, _: chronik_net::service::Proofs) -> LocalFuture<HttpAnswer> {
-        Box::pin(async { HttpAnswer::text(404, "") })
+    fn http(&self, _: HttpRequest, _: chronik_net::service::Proofs) -> LocalFuture<HttpResponse> {
+        Box::pin(async { HttpResponse::text(404, "") })
     }
 }
 

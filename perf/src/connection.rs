@@ -1,4 +1,4 @@
-//! A blocking connection to a broker: one request and its answer at a time.
+//! A blocking connection to a broker: one request and its response at a time.
 //!
 //! For what surrounds a measurement, such as topics and offsets. The load itself goes through
 //! `load::driver`.
@@ -27,7 +27,7 @@ impl Connection {
         Ok(Connection { frames: Frames::new(connect(broker)?), correlation_id: 0 })
     }
 
-    /// The same, to a broker that may stop answering: a call that waits longer fails, and with it
+    /// The same, to a broker that may stop responding: a call that waits longer fails, and with it
     /// the connection.
     pub(crate) fn open_for(broker: &str, limit: Duration) -> Result<Connection, PerfError> {
         let connection = Connection::open(broker)?;
@@ -35,7 +35,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(crate) fn call<R: Request>(
         &mut self,
         request: &R,

@@ -13,13 +13,13 @@ pub enum PerfError {
     /// The broker closed a connection that was in use.
     #[error("the broker closed the connection")]
     Closed,
-    /// Bytes that are no answer to what was asked.
+    /// Bytes that are no response to what was asked.
     #[error("cannot make sense of an answer to {0}")]
     Malformed(&'static str),
-    /// A request that the codec cannot encode, or an answer that it cannot decode.
+    /// A request that the codec cannot encode, or a response that it cannot decode.
     #[error("{0}")]
     Codec(String),
-    /// An answer with an error code.
+    /// A response with an error code.
     #[error("{what}: the broker answers {code:?}")]
     Refused { what: String, code: ErrorCode },
     /// Something did not happen within its time.

@@ -29,9 +29,9 @@ pub use self::room::AcceptsRecords;
 pub use self::transfer::TransferOutcome;
 use crate::catch_up::{CatchUp, Ration};
 use crate::driver::{
-    Answer, Awaited, Broken, Call, Claim, Driver, DriverOptions, Effects, Fetch, Follower,
-    JournalError, MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing,
-    ProposeError, ReadError, Status, TakeOver, TermsFetch, WalJournal,
+    Awaited, Broken, Call, Claim, Driver, DriverOptions, Effects, Fetch, Follower, JournalError,
+    MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing, ProposeError,
+    ReadError, Response, Status, TakeOver, TermsFetch, WalJournal,
 };
 use crate::{
     payload_of, ArchiveRef, Descriptor, EntryKind, PayloadError, Proposal, StagingRef, Wanted,
@@ -382,16 +382,16 @@ impl Groups {
 
     /// Resolves when the group's machine reflects everything that was acknowledged to any client,
     /// on any node, before this call. A majority must confirm that this replica still leads; one
-    /// round serves all calls of a turn. A sole voter is answered at once.
+    /// round serves all calls of a turn. A sole voter gets a response at once.
     pub async fn read_index(&self, group: GroupId) -> Result<Index, ReadError> {
         if self.inner.check_open().is_err() {
             return Err(ReadError::Closed);
         }
-        let answer = self.inner.driver.borrow_mut().read_index(group);
+        let response = self.inner.driver.borrow_mut().read_index(group);
         if self.inner.driver.borrow().is_ready() {
             self.wake();
         }
-        answer.await.unwrap_or(Err(ReadError::Closed))
+        response.await.unwrap_or(Err(ReadError::Closed))
     }
 
     /// Begins a read that wakes no replica. The caller then asks the others for their [`Groups::witness`], until
@@ -639,33 +639,33 @@ async fn feed_later(inner: Rc<Inner>, due: Instant) {
 /// Waits until the archive has read entries for followers, and passes them to the driver.
 async fn await_entries(inner: Rc<Inner>, fetch: Fetch) {
     let Fetch { owner, from, entries } = fetch;
-    let answer = entries.await;
-    inner.driver.borrow_mut().fetched(owner, from, answer);
+    let response = entries.await;
+    inner.driver.borrow_mut().fetched(owner, from, response);
     run(&inner);
 }
 
 /// Waits until the archive has read the terms of old entries, and passes them to the driver.
 async fn await_terms(inner: Rc<Inner>, fetch: TermsFetch) {
     let TermsFetch { owner, terms } = fetch;
-    let answer = terms.await;
-    inner.driver.borrow_mut().terms_read(owner, answer);
+    let response = terms.await;
+    inner.driver.borrow_mut().terms_read(owner, response);
     run(&inner);
 }
 
 /// Waits until the archive has prepared the data of another replica, and tells the driver.
 async fn await_data(inner: Rc<Inner>, take_over: TakeOver) {
     let TakeOver { owner, index, prepared } = take_over;
-    let answer = prepared.await;
-    inner.driver.borrow_mut().taken_over(owner, index, answer);
+    let response = prepared.await;
+    inner.driver.borrow_mut().taken_over(owner, index, response);
     run(&inner);
 }
 
 /// Waits until a staged payload is written, and tells the driver, whose entries wait for it.
 async fn await_payload(inner: Rc<Inner>, awaited: Awaited) {
     let Awaited { owner, index, payload, told } = awaited;
-    if let Ok(answer) = payload.await {
+    if let Ok(response) = payload.await {
         // The receiver is gone if the replica was removed.
-        let _ = told.send(answer);
+        let _ = told.send(response);
     }
     inner.driver.borrow_mut().payload_arrived(owner, index);
     run(&inner);
@@ -737,7 +737,7 @@ impl Inner {
     }
 
     fn carry_out(self: &Rc<Self>, effects: Effects) {
-        let Effects { calls, messages, payloads, fetches, terms, take_overs, answers } = effects;
+        let Effects { calls, messages, payloads, fetches, terms, take_overs, responses } = effects;
         // First, because a machine may cause another turn, whose messages must follow these.
         let outbound = self.driver.borrow().sending.outbound.clone();
         if let Some(outbound) = outbound.filter(|_| !messages.is_empty()) {
@@ -763,7 +763,7 @@ impl Inner {
             }
             call.make(&machine);
         }
-        answers.into_iter().for_each(Answer::give);
+        responses.into_iter().for_each(Response::give);
         if committed {
             self.catch_up.borrow().committed(self.shard.now());
             self.commits.notify_all();

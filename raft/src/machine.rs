@@ -18,7 +18,7 @@ pub struct Leadership {
     pub is_leader: bool,
     /// While this replica leads: the index of the first entry of this term. Once that entry is
     /// committed, the machine has received all entries of earlier terms, so it knows the end of its
-    /// log and the high watermark. Before that it must not answer questions about either.
+    /// log and the high watermark. Before that it must not respond to questions about either.
     pub first_index: Option<Index>,
 }
 
@@ -55,7 +55,7 @@ pub struct Committed {
 pub struct Installed {
     pub index: Index,
     pub term: Term,
-    /// The machine's part of the checkpoint, as [`crate::Archive::take_over`] answered it.
+    /// The machine's part of the checkpoint, as [`crate::Archive::take_over`] returned it.
     pub application: Bytes,
 }
 

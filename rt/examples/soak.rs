@@ -134,8 +134,8 @@ async fn echo(life: Life) {
             let stream = inner.adopt(listener.accept().await.expect("accept"));
             let mut buffer = BytesMut::with_capacity(65_536);
             while stream.read_into(&mut buffer).await.expect("read") > 0 {
-                let answer = &mut vec![buffer.split().freeze()];
-                stream.write_all(answer).await.expect("write");
+                let response = &mut vec![buffer.split().freeze()];
+                stream.write_all(response).await.expect("write");
             }
         }
     };

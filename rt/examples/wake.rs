@@ -34,7 +34,7 @@ fn main() {
     }
 }
 
-/// Answers 0 with its clock, which all shards of a process share. 1 ends it. After 2 it keeps
+/// Responds to 0 with its clock, which all shards of a process share. 1 ends it. After 2 it keeps
 /// itself busy.
 async fn echo(shard: &Shard, port: &Port<u64>) {
     let back = port.sender(ShardId(0));

@@ -386,7 +386,7 @@ impl File {
                 "the length of a direct write must be a multiple of 4096"
             );
         }
-        let answer = match &self.inner {
+        let response = match &self.inner {
             FileInner::Uring(file) => file.write_at(buf, position),
             FileInner::Sim(file) => file.write_at(buf, position),
         };
@@ -394,7 +394,7 @@ impl File {
             (Rc::clone(&self.path), self.pending.begin(&self.path, Access::Write));
         let is_direct = self.direct;
         async move {
-            match answer.await {
+            match response.await {
                 Ok(result) => {
                     pending.transferred(is_direct);
                     result.map_err(|error| located("write", &path, error))

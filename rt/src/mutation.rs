@@ -18,7 +18,7 @@ macro_rules! mutations {
 }
 
 mutations! {
-    /// Producers are answered when a frame is submitted, before it is durable.
+    /// Producers get their responses when a frame is submitted, before it is durable.
     AcknowledgeBeforeSync,
     /// A turn without writes reports a group as persisted while an earlier frame is still in flight.
     EmptyReadyReportedEarly,

@@ -92,7 +92,7 @@ impl Pool {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl std::future::Future<Output = Result<T, BlockingError>> {
-        let (sender, answer) = thread_channel::oneshot();
+        let (sender, response) = thread_channel::oneshot();
         let job = Box::new(move || {
             let result = catch_unwind(AssertUnwindSafe(work));
             let result = result.map_err(|panic| BlockingError::Panicked(panic_text(&*panic)));
@@ -103,7 +103,7 @@ impl Pool {
         async move {
             started?;
             let lost = || Err(BlockingError::NotRun("its thread ended".to_owned()));
-            answer.recv().await.unwrap_or_else(lost)
+            response.recv().await.unwrap_or_else(lost)
         }
     }
 
@@ -114,11 +114,11 @@ impl Pool {
     ) -> impl std::future::Future<Output = Result<T, BlockingError>> {
         let caller = Arc::new(());
         let waiting = Arc::downgrade(&caller);
-        let answer = self.run(move || (waiting.strong_count() > 0).then(work));
+        let response = self.run(move || (waiting.strong_count() > 0).then(work));
         async move {
-            let answer = answer.await?;
+            let response = response.await?;
             drop(caller);
-            answer.ok_or_else(|| BlockingError::NotRun("nobody waits for it".to_owned()))
+            response.ok_or_else(|| BlockingError::NotRun("nobody waits for it".to_owned()))
         }
     }
 

@@ -9,12 +9,12 @@ pub struct Service {
     pub port: u16,
 }
 
-/// The answer to a question for a service.
+/// The response to a question for a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Services {
     /// In order; empty if there is no such record.
     pub found: Vec<Service>,
-    /// For how long the answer holds.
+    /// For how long the response holds.
     pub ttl: Duration,
 }
 

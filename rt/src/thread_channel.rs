@@ -1,6 +1,6 @@
 //! Channels from plain threads or other shards to a shard.
 //!
-//! Each channel has one mutex, so use them for rare events such as DNS answers, signals and results
+//! Each channel has one mutex, so use them for rare events such as DNS responses, signals and results
 //! of blocking work. Between shards use a [`crate::Mesh`]. Sending wakes the receiving shard's
 //! thread.
 
@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 
 /// A single value that may be sent from any thread.
-pub fn oneshot<T: Send>() -> (ThreadOneshot<T>, ThreadAnswer<T>) {
+pub fn oneshot<T: Send>() -> (ThreadOneshot<T>, ThreadResponse<T>) {
     let (sender, receiver) = channel();
-    (ThreadOneshot { sender }, ThreadAnswer { receiver })
+    (ThreadOneshot { sender }, ThreadResponse { receiver })
 }
 
 /// An unbounded channel whose senders may be on any thread.
@@ -46,11 +46,11 @@ impl<T: Send> ThreadOneshot<T> {
 }
 
 /// The receiving side of [`oneshot`].
-pub struct ThreadAnswer<T: Send> {
+pub struct ThreadResponse<T: Send> {
     receiver: ThreadReceiver<T>,
 }
 
-impl<T: Send> ThreadAnswer<T> {
+impl<T: Send> ThreadResponse<T> {
     /// The value, or `None` if the sender was dropped.
     pub async fn recv(self) -> Option<T> {
         self.receiver.recv().await

@@ -64,8 +64,8 @@ fn decompression_bombs_cost_little_and_disturb_nobody() {
             (anew, 2),     // CORRUPT_MESSAGE
             ("keyed", 2),
         ] {
-            let answer = produce(&mut wire, topic, bomb.clone());
-            assert_eq!(answer, (expected, -1), "{codec:?} to {topic}");
+            let response = produce(&mut wire, topic, bomb.clone());
+            assert_eq!(response, (expected, -1), "{codec:?} to {topic}");
         }
         assert_eq!(produce(&mut wire, "kept", bomb.clone()), (0, offset as i64), "{codec:?}");
         scene.undisturbed();

@@ -23,16 +23,16 @@ pub fn produce_to(wire: &mut Wire, partitions: i32, bytes: usize) {
     let batch = bytes::Bytes::from(batch(&[&vec![7; bytes]]));
     let batches = (0..partitions).map(|number| (number, batch.clone()));
     let request = requests::produce_each("orders", batches, TIMEOUT_MS);
-    let answer = wire.request(9, &request);
-    assert!(answer.responses[0].partition_responses.iter().all(|it| it.error_code == 0));
+    let response = wire.request(9, &request);
+    assert!(response.responses[0].partition_responses.iter().all(|it| it.error_code == 0));
 }
 
 /// The bytes that a Fetch from the beginning gets of each partition.
 pub fn fetch_from(wire: &mut Wire, partitions: i32, each_bytes: i32, max_bytes: i32) -> Vec<usize> {
     let topic = requests::fetch_topic("orders", (0..partitions).map(|it| (it, 0)), each_bytes);
     let request = FetchRequest::default().with_max_bytes(max_bytes).with_topics(vec![topic]);
-    let answer = wire.request(11, &request);
-    let partitions = answer.responses[0].partitions.iter();
+    let response = wire.request(11, &request);
+    let partitions = response.responses[0].partitions.iter();
     partitions.map(|it| it.records.as_ref().map_or(0, |records| records.len())).collect()
 }
 
@@ -134,8 +134,8 @@ fn a_consumer_of_old_records_is_one_read_ahead_and_gets_each_record_once() {
     let (mut wire, mut offset) = (Wire::connect(broker.port()), 0);
     let mut fetch = |max_bytes: i32| {
         let request = requests::fetch("orders", 0, offset, max_bytes).with_max_bytes(1 << 20);
-        let answer = wire.request(11, &request);
-        let records = answer.responses[0].partitions[0].records.clone().unwrap();
+        let response = wire.request(11, &request);
+        let records = response.responses[0].partitions[0].records.clone().unwrap();
         assert_eq!(records[..8], offset.to_be_bytes());
         offset += records.len() as i64 / 16_000;
         records.len()

@@ -3,7 +3,7 @@
 use crate::support::{chronik, output, run};
 
 #[test]
-fn version_and_help_are_answers() {
+fn version_and_help_are_no_errors() {
     let version = run(&["--version"]);
     assert!(version.status.success());
     let expected =

@@ -172,7 +172,7 @@ fn a_group_reads_everything_once_and_goes_on_where_it_stopped() {
 }
 
 #[test]
-fn a_consumer_that_waits_is_answered_when_a_record_arrives() {
+fn a_consumer_that_waits_gets_a_response_when_a_record_arrives() {
     let broker = Broker::start();
     let producer = producer(&broker.address(), &[("linger.ms", "0")]);
     let send = |value: &str| {
@@ -181,7 +181,7 @@ fn a_consumer_that_waits_is_answered_when_a_record_arrives() {
     };
     send("first");
     producer.flush(PATIENCE).unwrap();
-    // Whoever is answered only at the end of this time has given up before.
+    // Whoever gets a response only at the end of this time has given up before.
     let settings = [("fetch.wait.max.ms", "290000"), ("socket.timeout.ms", "300000")];
     let consumer = consumer_with(&broker.address(), "waiting", &settings);
     let mut wanted = TopicPartitionList::new();

@@ -89,12 +89,12 @@ fn stored_bytes(broker: &Broker) -> f64 {
 fn send(broker: &Broker, api: &Api, version: i16, body: &[u8]) -> Option<usize> {
     let mut body = body.to_vec();
     if api.key == ApiKey::Produce {
-        // It gets an answer only with acks, which follow the transactional id.
+        // It gets a response only with acks, which follow the transactional id.
         let id = body.iter().position(|byte| *byte == b'n').unwrap();
         let acks = id + body[id..].iter().take_while(|byte| **byte == b'n').count();
         body[acks..acks + 6].copy_from_slice(&[0xff, 0xff, 0, 0, 0x75, 0x30]);
     }
-    Wire::connect(broker.port()).call_with(api.key, version, &body).map(|answer| answer.len())
+    Wire::connect(broker.port()).call_with(api.key, version, &body).map(|response| response.len())
 }
 
 /// For each name and each array of a request: bodies in which that array is long, with equal and with numbered elements.
@@ -116,7 +116,7 @@ fn requests(
         let body = |choices: &[u8], shapes: &[Shape]| {
             stretched((api, version), choices, &palette, shapes).unwrap()
         };
-        // Most numbers are refused early. Those with the longest answer have come furthest.
+        // Most numbers are refused early. Those with the longest response have come furthest.
         let tries = if LAST.contains(&api.key) { 0 } else { 24 };
         let choices = (0..tries).map(|_| [(); 32].map(|()| random()));
         let choices = choices
@@ -154,18 +154,18 @@ fn assert_cheap(
     Memory::forget_peak(broker.process());
     let (before, stored) = (Memory::of(broker.process()).peak_resident_bytes, stored_bytes(broker));
     let began = std::time::Instant::now();
-    let answer = send(broker);
+    let response = send(broker);
     broker.assert_alive();
     let grown = Memory::of(broker.process()).peak_resident_bytes.saturating_sub(before);
     let (stored, took) = (stored_bytes(broker) - stored, began.elapsed());
     println!(
-        "{what}: {size} bytes, answer {answer:?}, {} MiB, {stored} stored, {took:?}",
+        "{what}: {size} bytes, answer {response:?}, {} MiB, {stored} stored, {took:?}",
         grown >> 20
     );
     assert!(grown < MEMORY_MAX_BYTES && stored < STORED_MAX_BYTES, "{what}");
     // The state, what the request has named, and a message for each element.
-    assert!(answer.unwrap_or(0) < (3 << 20) + 3 * size + 520 * elements, "{what}");
-    answer
+    assert!(response.unwrap_or(0) < (3 << 20) + 3 * size + 520 * elements, "{what}");
+    response
 }
 
 #[test]
@@ -177,19 +177,19 @@ fn no_request_of_any_api_exhausts_a_node_with_large_state() {
     };
     let (mut broker, mut apis) = (large_state(), Vec::from_iter(advertised()));
     apis.sort_by_key(|api| LAST.iter().position(|last| *last == api.key));
-    let (mut answered, mut asked) = (0, 0);
+    let (mut responded, mut asked) = (0, 0);
     for api in apis {
         for (what, version, body) in requests(&broker, api, &mut random) {
             let elements = net::schema::check(api, version, &body).unwrap_or(0) as usize;
-            let answer = assert_cheap(&mut broker, &what, (body.len(), elements), |broker| {
+            let response = assert_cheap(&mut broker, &what, (body.len(), elements), |broker| {
                 send(broker, api, version, &body)
             });
-            (answered, asked) = (answered + usize::from(answer.is_some()), asked + 1);
+            (responded, asked) = (responded + usize::from(response.is_some()), asked + 1);
         }
     }
     assert!(
-        asked > short_or_long(50, 300) && 10 * answered > 8 * asked,
-        "{answered} of {asked} have reached their handlers"
+        asked > short_or_long(50, 300) && 10 * responded > 8 * asked,
+        "{responded} of {asked} have reached their handlers"
     );
 }
 
@@ -240,13 +240,13 @@ const STREAMS_ARRAYS: [(&str, Stretch); 11] = [
 fn no_request_of_a_streams_group_exhausts_a_node_with_large_state() {
     let (mut broker, names) = (large_state(), names());
     let mut wire = Wire::connect(broker.port());
-    let mut assert_answered = |what: &str, key: ApiKey, request: RequestKind, elements| {
+    let mut assert_responds = |what: &str, key: ApiKey, request: RequestKind, elements| {
         let mut body = BytesMut::new();
         request.encode(&mut body, 1).unwrap();
-        let answer = assert_cheap(&mut broker, what, (body.len(), elements), |broker| {
+        let reply = assert_cheap(&mut broker, what, (body.len(), elements), |broker| {
             Wire::connect(broker.port()).call_with(key, 1, &body).map(|response| response.len())
         });
-        assert!(answer.is_some(), "{what}");
+        assert!(reply.is_some(), "{what}");
     };
     // The number of elements is just within the limits of a topology, or of a request.
     let variants = [(8, 990, true), (8, 9_990, true), (8, 50_000, false), (240, 3_900, true)];
@@ -263,9 +263,9 @@ fn no_request_of_a_streams_group_exhausts_a_node_with_large_state() {
             for number in (1..=count).map(|it| if is_numbered { it } else { 1 }) {
                 stretch(&mut request, format!("{number:0length$}"), number);
             }
-            assert_answered(&group, ApiKey::StreamsGroupHeartbeat, request.into(), count as usize);
+            assert_responds(&group, ApiKey::StreamsGroupHeartbeat, request.into(), count as usize);
             let describe = streams::describe(vec![group.clone(); 20_000]);
-            assert_answered(
+            assert_responds(
                 "its description",
                 ApiKey::StreamsGroupDescribe,
                 describe.into(),
@@ -275,12 +275,12 @@ fn no_request_of_a_streams_group_exhausts_a_node_with_large_state() {
     }
     // Each group takes a round trip between shards, which is slow on a busy machine.
     let describe = streams::describe(Vec::from_iter((0..2_000).map(|it| it.to_string())));
-    assert_answered("unknown groups", ApiKey::StreamsGroupDescribe, describe.into(), 2_000);
+    assert_responds("unknown groups", ApiKey::StreamsGroupDescribe, describe.into(), 2_000);
 }
 
 #[test]
 #[ignore = "long: .ci/run broker-long runs it"]
-fn clients_that_do_not_read_large_answers_take_turns() {
+fn clients_that_do_not_read_large_responses_take_turns() {
     let broker = large_state();
     let (mut wire, group) = (Wire::connect(broker.port()), &names()[0]);
     for topic in (0..20).map(|number| format!("more-{number}")) {
@@ -318,8 +318,8 @@ fn a_request_with_many_batches_decompresses_only_so_much() {
         BatchBuilder::new().codec(Codec::Zstd).record(1, Some(b"key"), Some(&vec![0; 30 << 20]));
     let batches = vec![(0, batch.build().unwrap().bytes); 100];
     let request = requests::produce_each("keyed", batches, TIMEOUT_MS);
-    let answer = wire.request(9, &request);
+    let response = wire.request(9, &request);
     let codes =
-        Vec::from_iter(answer.responses[0].partition_responses.iter().map(|it| it.error_code));
+        Vec::from_iter(response.responses[0].partition_responses.iter().map(|it| it.error_code));
     assert_eq!(codes, [&[0; 3][..], &[19; 97]].concat());
 }

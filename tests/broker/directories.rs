@@ -65,9 +65,9 @@ impl Node {
         let sizes = fetch_from(&mut wire, PARTITIONS, 1 << 20, 50 << 20);
         assert!(sizes.iter().all(|bytes| *bytes > 20_200), "{sizes:?}");
         let request = DescribeLogDirsRequest::default().with_topics(None);
-        let answer = wire.request(4, &request);
+        let response = wire.request(4, &request);
         self.broker.kill();
-        answer
+        response
             .results
             .iter()
             .map(|it| it.topics.iter().map(|it| it.partitions.len()).sum())
@@ -124,8 +124,8 @@ fn replicas_move_to_another_directory_while_the_broker_runs() {
     let path = StrBytes::from_string(node.more(&["b"]));
     let dir = AlterReplicaLogDir::default().with_path(path).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-    let answer = Wire::connect(node.broker.port()).request(2, &request);
-    assert!(answer.results[0].partitions.iter().all(|it| it.error_code == 0), "{answer:?}");
+    let response = Wire::connect(node.broker.port()).request(2, &request);
+    assert!(response.results[0].partitions.iter().all(|it| it.error_code == 0), "{response:?}");
     for source in [node.broker.data_dir(), node.disk("a")] {
         let topic = first_in(&source.join("topics"));
         eventually("the source is empty", || fs::read_dir(&topic).unwrap().next().is_none());
@@ -185,8 +185,8 @@ fn the_process_goes_on_without_a_failed_directory_until_it_returns_or_is_replace
     assert!(node.broker.log().contains("the broker restarts without the data directory"));
     assert!(is_offline(&node) && served(&node) == 6);
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    let answer = Wire::connect(node.broker.port()).request(4, &request);
-    assert_eq!(answer.results.iter().map(|it| it.error_code).collect::<Vec<_>>(), [0, 0, 56]);
+    let response = Wire::connect(node.broker.port()).request(4, &request);
+    assert_eq!(response.results.iter().map(|it| it.error_code).collect::<Vec<_>>(), [0, 0, 56]);
     node.broker.kill();
     assert!(node.run("repair --yes", &["a"]).1.contains("is offline"));
 

@@ -108,8 +108,8 @@ impl Topic {
         let value = value(self.acknowledged.len() as i64);
         let request =
             requests::produce(self.name, 0, batch(&[value.as_bytes()]).into(), timeout_ms);
-        let answer = Wire::connect(broker.port()).request(9, &request);
-        let told = &answer.responses[0].partition_responses[0];
+        let response = Wire::connect(broker.port()).request(9, &request);
+        let told = &response.responses[0].partition_responses[0];
         if told.error_code != 0 {
             let message = told.error_message.as_ref().map(|text| text.to_string());
             return Err((told.error_code, message.unwrap_or_default()));
@@ -134,16 +134,16 @@ impl Topic {
 
     fn delete_records(&mut self, broker: &Broker, upto: i64) {
         let request = requests::delete_records(self.name, 0, upto, TIMEOUT_MS);
-        let answer = Wire::connect(broker.port()).request(2, &request);
-        let told = &answer.topics[0].partitions[0];
+        let response = Wire::connect(broker.port()).request(2, &request);
+        let told = &response.topics[0].partitions[0];
         assert_eq!((told.error_code, told.low_watermark), (0, upto));
         self.first = upto;
     }
 
     fn delete(self, broker: &Broker) {
         let request = requests::delete_topic(self.name, TIMEOUT_MS, 6);
-        let answer = Wire::connect(broker.port()).request(6, &request);
-        assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0]);
+        let response = Wire::connect(broker.port()).request(6, &request);
+        assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses[0]);
     }
 
     /// Everything that was acknowledged and not deleted is there, once, and nothing else.

@@ -31,7 +31,7 @@ fn words(flags: &[String]) -> Vec<&str> {
     flags.iter().map(String::as_str).collect()
 }
 
-/// The code and the message of the answer.
+/// The code and the message of the response.
 fn create_acl(broker: &Broker, topic: &'static str) -> (i16, String) {
     let acl = AclCreation::default()
         .with_resource_type(2)
@@ -41,12 +41,12 @@ fn create_acl(broker: &Broker, topic: &'static str) -> (i16, String) {
         .with_operation(3)
         .with_permission_type(3);
     let request = CreateAclsRequest::default().with_creations(vec![acl]);
-    let answer = Wire::connect(broker.port()).request(2, &request);
-    let result = &answer.results[0];
+    let response = Wire::connect(broker.port()).request(2, &request);
+    let result = &response.results[0];
     (result.error_code, result.error_message.as_deref().unwrap_or_default().to_owned())
 }
 
-/// The code of the answer.
+/// The code of the response.
 fn create_user(broker: &Broker) -> i16 {
     use kafka_protocol::messages::alter_user_scram_credentials_request::*;
     let user = ScramCredentialUpsertion::default()
@@ -56,8 +56,8 @@ fn create_user(broker: &Broker) -> i16 {
         .with_salt(vec![1; 16].into())
         .with_salted_password(vec![2; 32].into());
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]);
-    let answer = Wire::connect(broker.port()).request(0, &request);
-    answer.results[0].error_code
+    let response = Wire::connect(broker.port()).request(0, &request);
+    response.results[0].error_code
 }
 
 #[test]
@@ -135,8 +135,8 @@ fn a_change_that_the_log_of_one_node_cannot_hold_is_refused() {
     let topics = (0..200).map(|it| requests::new_topic(&format!("long-{it}"), 1, 1, &configs));
     let request = requests::create_topics(topics, TIMEOUT_MS);
     first.wait_for_line("the WAL of node 2 limits metadata entries");
-    let answer = wire.request(4, &request);
-    assert!(answer.topics.iter().all(|it| it.error_code != 0));
+    let response = wire.request(4, &request);
+    assert!(response.topics.iter().all(|it| it.error_code != 0));
     create(&mut wire, "short", &[]);
     eventually("node 2 follows", || value(&scrape(&second), "chronik_topics", &[]) == Some(1.0));
 }

@@ -120,15 +120,15 @@ fn a_raft_port_7946_is_joined_without_gossip() {
 #[test]
 fn other_protocols_at_an_address_are_named() {
     let (hosts, kafka) = (Hosts::new(), Broker::start());
-    // Each server reads a request, and answers it or closes the connection.
-    let serve = |answer: fn(&[u8]) -> &'static [u8]| {
+    // Each server reads a request, and responds to it or closes the connection.
+    let serve = |respond: fn(&[u8]) -> &'static [u8]| {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let reply = move |mut stream: TcpStream| {
             let mut request = [0; 1024];
             stream.set_read_timeout(Some(PATIENCE))?;
             let length = stream.read(&mut request)?;
-            stream.write_all(answer(&request[..length]))
+            stream.write_all(respond(&request[..length]))
         };
         thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(reply(stream))));
         address
@@ -167,18 +167,18 @@ fn dns_server(hosts: [String; 3]) -> String {
         while let Ok((_, asker)) = socket.recv_from(&mut question) {
             let end = 12 + question[12..].iter().position(|byte| *byte == 0).unwrap() + 5;
             let named = if question[12..].starts_with(b"\x05_raft") { &hosts[..] } else { &[] };
-            let mut answer = question[..end].to_vec();
-            answer[2..12].copy_from_slice(&[0x85, 0x80, 0, 1, 0, named.len() as u8, 0, 0, 0, 0]);
+            let mut response = question[..end].to_vec();
+            response[2..12].copy_from_slice(&[0x85, 0x80, 0, 1, 0, named.len() as u8, 0, 0, 0, 0]);
             for host in named {
                 // The name of the question, SRV, IN, the TTL, the length; priority, weight, port, target.
-                answer.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 1, 0, host.len() as u8 + 8]);
-                answer.extend([0, 0, 9093].map(u16::to_be_bytes).concat());
+                response.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 1, 0, host.len() as u8 + 8]);
+                response.extend([0, 0, 9093].map(u16::to_be_bytes).concat());
                 for label in host.split('.').chain([""]) {
-                    answer.push(label.len() as u8);
-                    answer.extend(label.bytes());
+                    response.push(label.len() as u8);
+                    response.extend(label.bytes());
                 }
             }
-            socket.send_to(&answer, asker).unwrap();
+            socket.send_to(&response, asker).unwrap();
         }
     });
     address

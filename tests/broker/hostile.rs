@@ -1,4 +1,4 @@
-//! Clients that lie, stumble or attack: each is answered or closed as Kafka does it, the broker
+//! Clients that lie, stumble or attack: each gets a response or is closed as Kafka does it, the broker
 //! lives on, and a client beside them notices nothing.
 
 use std::io::Write;
@@ -45,8 +45,8 @@ impl Scene {
     /// The neighbour produces one more record, on the connection it always had.
     pub fn undisturbed(&mut self) {
         self.broker.assert_alive();
-        let answer = produce(&mut self.neighbour, TOPIC, batch(&[b"fine"]));
-        assert_eq!(answer, (0, self.produced));
+        let response = produce(&mut self.neighbour, TOPIC, batch(&[b"fine"]));
+        assert_eq!(response, (0, self.produced));
         self.produced += 1;
     }
 }
@@ -81,8 +81,8 @@ impl Drop for Scene {
 
 pub fn create(wire: &mut Wire, topic: &str, configs: &[(&str, &str)]) {
     let request = requests::create_topics([requests::new_topic(topic, 1, 1, configs)], TIMEOUT_MS);
-    let answer = wire.request(7, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0]);
+    let response = wire.request(7, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0]);
 }
 
 pub fn name(topic: &str) -> TopicName {
@@ -206,9 +206,9 @@ fn unknown_apis_and_versions_close_but_for_api_versions() {
     }
     let mut wire = scene.stranger();
     wire.send_frame(&[0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff]);
-    let mut answer = wire.receive().expect("an answer in version 0");
-    assert_eq!(answer.split_to(4), 7i32.to_be_bytes()[..]);
-    let response = ApiVersionsResponse::decode(&mut answer, 0).unwrap();
+    let mut reply = wire.receive().expect("an answer in version 0");
+    assert_eq!(reply.split_to(4), 7i32.to_be_bytes()[..]);
+    let response = ApiVersionsResponse::decode(&mut reply, 0).unwrap();
     assert_eq!(response.error_code, 35);
     let own = response.api_keys.iter().find(|api| api.api_key == 18).unwrap();
     assert_eq!((own.min_version, own.max_version), (0, 5));
@@ -276,8 +276,8 @@ fn a_batch_that_lies_is_refused_alone() {
         scene.undisturbed();
     }
     let null = produce_request(TOPIC, None, -1);
-    let answer = wire.request(9, &null);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 87, "null records");
+    let response = wire.request(9, &null);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 87, "null records");
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn acks_and_places_that_do_not_exist_are_named() {
     assert_eq!(ask(&mut wire, &elsewhere), 3);
     elsewhere.topic_data[0].partition_data[0].index = -1;
     assert_eq!(ask(&mut wire, &elsewhere), 3);
-    // Without an answer to put the error in, the connection ends.
+    // Without a response to put the error in, the connection ends.
     let silent = produce_request("unknown", fine(), 0);
     wire.send_frame(&encode(ApiKey::Produce, 9, 1, &silent));
     wire.assert_closed("acks=0 that failed");
@@ -320,11 +320,11 @@ fn topics_with_bad_names_are_refused() {
     for bad in ["", ".", "..", "a b", "ä", "a/b", "../../etc/passwd", &long] {
         let request = requests::create_topics([requests::new_topic(bad, 1, 1, &[])], TIMEOUT_MS);
         let mut wire = scene.stranger();
-        let answer = wire.request(7, &request);
-        assert_eq!(answer.topics[0].error_code, 17, "{bad:?}");
+        let response = wire.request(7, &request);
+        assert_eq!(response.topics[0].error_code, 17, "{bad:?}");
         // Asked for by Metadata, with auto-creation.
-        let answer = wire.request(9, &requests::metadata(&[bad]));
-        assert_eq!(answer.topics[0].error_code, 17, "{bad:?}");
+        let response = wire.request(9, &requests::metadata(&[bad]));
+        assert_eq!(response.topics[0].error_code, 17, "{bad:?}");
         scene.undisturbed();
     }
 }
@@ -359,7 +359,7 @@ fn thousands_of_idle_connections_are_cheap() {
         let values = metrics.lines().filter_map(|l| l.strip_prefix("chronik_connections{"));
         values.map(|l| l.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum::<f64>()
     };
-    // The kernel answers for a listener before its shard accepts.
+    // The kernel responds for a listener before its shard accepts.
     eventually("the broker has them all", || open() >= connections as f64);
     scene.print_waits(&format!("with {connections} idle connections"));
     let grown = Memory::of(scene.broker.process()).resident_bytes.saturating_sub(before);
@@ -397,7 +397,7 @@ fn clients_that_trickle_or_never_read_disturb_nobody() {
         }
         scene.undisturbed();
     }
-    // Requests without end from one who never reads an answer.
+    // Requests without end from one who never reads a response.
     let mut deaf = TcpStream::connect((Ipv4Addr::LOCALHOST, scene.broker.port())).unwrap();
     deaf.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
     let all = encode(ApiKey::Metadata, 9, 1, &MetadataRequest::default().with_topics(None));

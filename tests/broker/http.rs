@@ -1,15 +1,15 @@
-//! Health on the Kafka port, and requests that are not answered there.
+//! Health on the Kafka port, and requests that are not served there.
 
 use crate::support::http::{get, request, request_with};
 use crate::support::wire::Wire;
 use crate::support::{eventually, Broker};
 
 #[test]
-fn health_is_answered_on_the_kafka_port() {
+fn health_is_served_on_the_kafka_port() {
     let broker = Broker::start();
     for path in ["/health", "/health/live", "/health/ready", "/health/synced"] {
-        let answer = get(broker.port(), path);
-        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        let response = get(broker.port(), path);
+        assert_eq!(response.status, 200, "{path}: {}", response.body);
     }
     assert_eq!(get(broker.port(), "/nothing").status, 404);
     assert_eq!(request(broker.port(), "POST", "/health").status, 405);
@@ -23,7 +23,7 @@ fn admin_port(broker: &Broker) -> u16 {
 }
 
 #[test]
-fn an_admin_port_answers_http_alone_and_the_kafka_port_can_be_told_not_to() {
+fn an_admin_port_serves_http_alone_and_the_kafka_port_can_be_told_not_to() {
     let broker = Broker::start_with(&["--admin-port", "0", "--http-on-kafka-port", "false"]);
     let admin = admin_port(&broker);
     assert_ne!(admin, broker.port());
@@ -36,7 +36,7 @@ fn an_admin_port_answers_http_alone_and_the_kafka_port_can_be_told_not_to() {
 
 /// Prometheus and probes use the name of a service.
 #[test]
-fn metrics_and_health_answer_under_any_name_unless_names_are_listed() {
+fn metrics_and_health_respond_under_any_name_unless_names_are_listed() {
     let broker = Broker::start();
     let status = |path| request_with(broker.port(), "GET", path, "Host: kafka:9092\r\n").status;
     assert_eq!(["/metrics", "/health", "/health/live", "/health/ready"].map(status), [200; 4]);

@@ -56,12 +56,12 @@ fn subscribe_with(wire: &mut Wire, group: &str, topic: &str, regex: Option<&str>
 pub fn init(wire: &mut Wire, id: &str) -> InitProducerIdResponse {
     let find = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(1);
     patiently(|| wire.request(2, &find).error_code);
-    let (request, mut answer) = (requests::init_producer(Some(id), 600_000), Default::default());
+    let (request, mut response) = (requests::init_producer(Some(id), 600_000), Default::default());
     patiently(|| {
-        answer = wire.request(4, &request);
-        answer.error_code
+        response = wire.request(4, &request);
+        response.error_code
     });
-    answer
+    response
 }
 
 pub fn batch_of(producer: i64, sequence: i32) -> Vec<u8> {
@@ -84,10 +84,10 @@ fn abort(wire: &mut Wire, topic: &str) -> i16 {
         .transactional()
         .record(1, None, None);
     let request = produce_request(topic, Some(batch.build().unwrap().bytes.into()), -1);
-    let answer = wire.request(9, &request.with_transactional_id(Some(text("aborting"))));
+    let response = wire.request(9, &request.with_transactional_id(Some(text("aborting"))));
     // The next producer of the id aborts what this one has begun.
     init(wire, "aborting");
-    answer.responses[0].partition_responses[0].error_code
+    response.responses[0].partition_responses[0].error_code
 }
 
 /// Sets a configuration of a group with a long name, or deletes it.

@@ -90,7 +90,7 @@ fn a_stopped_process_that_goes_on_has_lost_and_doubled_nothing() {
         let ends = load.acknowledged_ends();
         thread::sleep(Duration::from_millis(pause_ms.into()));
         broker.signal(Signal::CONT);
-        // The first answer to a new client knows all that was acknowledged before.
+        // The first response to a new client knows all that was acknowledged before.
         let asks = consumer(&broker.address(), "asks");
         for (partition, end) in ends {
             let (_, high) = asks.fetch_watermarks("paused", partition, PATIENCE).unwrap();

@@ -25,7 +25,7 @@ const MEMBERS: usize = 2;
 const KEYS: usize = 16;
 /// Values of the producer of large batches are up to so long.
 const LARGE_BYTES: usize = 24_000;
-/// In which everything that was sent must be answered and read once the broker is left alone.
+/// In which everything that was sent must be acknowledged and read once the broker is left alone.
 const SETTLE_LIMIT: Duration = Duration::from_secs(300);
 
 /// What a broker said of a record: its value, and where it is, or why not.

@@ -52,11 +52,11 @@ fn produce_all(port: u16, topic: &str) -> usize {
             waiting.push_back(());
             sent += 1;
         }
-        let mut answer = wire.receive().expect("an answer, late as it may be");
+        let mut reply = wire.receive().expect("an answer, late as it may be");
         waiting.pop_front();
         // Correlation id and tagged fields.
-        answer.advance(5);
-        let response = ProduceResponse::decode(&mut answer, 9).unwrap();
+        reply.advance(5);
+        let response = ProduceResponse::decode(&mut reply, 9).unwrap();
         match response.responses[0].partition_responses[0].error_code {
             0 => acknowledged += 1,
             // NOT_ENOUGH_REPLICAS: nothing of it was appended.
@@ -73,8 +73,8 @@ fn read_on(port: u16, topic: &str, stop: &AtomicBool, bytes: &AtomicUsize) {
     while !stop.load(Ordering::Relaxed) {
         let request = encode(ApiKey::Fetch, 4, 1, &fetch_request(topic, 0));
         wire.send_frame(&request);
-        let answer: Bytes = wire.receive().expect("an answer, late as it may be");
-        bytes.fetch_add(answer.len(), Ordering::Relaxed);
+        let response: Bytes = wire.receive().expect("an answer, late as it may be");
+        bytes.fetch_add(response.len(), Ordering::Relaxed);
     }
 }
 
@@ -108,7 +108,7 @@ fn many_clients_in_little_memory_are_slowed_down() {
         }
     });
     scene.undisturbed();
-    // Twenty requests of each are still unanswered.
+    // Twenty requests of each still have no response.
     drop(deaf);
     for nth in 0..TOPICS {
         let records = &read_all(&scene.broker.address(), &topic(nth))[&0];

@@ -33,8 +33,8 @@ pub fn used(arguments: &[&str]) -> (Broker, u64) {
 
 fn fetch(wire: &mut Wire) -> Bytes {
     let request = requests::fetch("counted", 0, 0, 1 << 20).with_max_bytes(1 << 20);
-    let answer = wire.request(12, &request);
-    answer.responses[0].partitions[0].records.clone().unwrap_or_default()
+    let response = wire.request(12, &request);
+    response.responses[0].partitions[0].records.clone().unwrap_or_default()
 }
 
 /// The coordinator may still be loading its partition.
@@ -44,8 +44,8 @@ pub fn commit_to(wire: &mut Wire, group: &str, topic: &str, offset: i64) {
     let deadline = std::time::Instant::now() + PATIENCE;
     loop {
         wire.request(2, &find);
-        let answer = wire.request(7, &request);
-        match answer.topics[0].partitions[0].error_code {
+        let response = wire.request(7, &request);
+        match response.topics[0].partitions[0].error_code {
             0 => return,
             code => assert!(std::time::Instant::now() < deadline, "commit: error {code}"),
         }
@@ -69,10 +69,10 @@ pub fn open_transaction(broker: &Broker, id: &str, topic: &str) -> BaseProducer 
 }
 
 pub fn scrape(broker: &Broker) -> String {
-    let answer = get(broker.port(), "/metrics");
-    assert_eq!(answer.status, 200);
-    assert!(answer.head.to_ascii_lowercase().contains("content-type: text/plain; version=0.0.4"));
-    answer.body
+    let response = get(broker.port(), "/metrics");
+    assert_eq!(response.status, 200);
+    assert!(response.head.to_ascii_lowercase().contains("content-type: text/plain; version=0.0.4"));
+    response.body
 }
 
 /// The value of one sample, summed over the shards where it has that label.

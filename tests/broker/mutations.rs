@@ -1,5 +1,5 @@
 //! Every API in every version, with frames that are whole, cut, grown and changed: the broker
-//! answers or closes, and a client beside notices nothing.
+//! responds or closes, and a client beside notices nothing.
 //!
 //! The frames come from a seed, `CHRONIK_SEED` or 1; a failure names the one it had.
 

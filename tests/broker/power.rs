@@ -154,15 +154,15 @@ fn a_start_waits_for_the_last_write_of_a_killed_process() {
         let mut topic = Topic::create(&broker, "kept", &[]);
         topic.produce(&broker).unwrap();
         device.hold_a_write(FRAME_MAGIC);
-        let unanswered = chronik()
+        let in_flight = chronik()
             .args(["produce", "kept", "--bootstrap-server", &broker.address()])
             .stdin(Stdio::piped())
             .spawn();
-        let mut unanswered = unanswered.unwrap();
-        unanswered.stdin.take().unwrap().write_all(b"never acknowledged\n").unwrap();
+        let mut in_flight = in_flight.unwrap();
+        in_flight.stdin.take().unwrap().write_all(b"never acknowledged\n").unwrap();
         eventually("a write is under way", || device.holds());
-        unanswered.kill().unwrap();
-        unanswered.wait().unwrap();
+        in_flight.kill().unwrap();
+        in_flight.wait().unwrap();
         let (released, ready) = thread::scope(|scope| {
             let releases = scope.spawn(|| {
                 thread::sleep(Duration::from_secs(2));

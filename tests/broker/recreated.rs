@@ -19,14 +19,14 @@ pub const TOPIC: &str = "again";
 
 pub fn create(broker: &Broker) {
     let request = requests::create_topics([requests::new_topic(TOPIC, 1, 1, &[])], TIMEOUT_MS);
-    let answer = Wire::connect(broker.port()).request(5, &request);
-    assert_eq!(answer.topics[0].error_code, 0);
+    let response = Wire::connect(broker.port()).request(5, &request);
+    assert_eq!(response.topics[0].error_code, 0);
 }
 
 pub fn delete(broker: &Broker) {
     let request = requests::delete_topic(TOPIC, TIMEOUT_MS, 4);
-    let answer = Wire::connect(broker.port()).request(4, &request);
-    assert_eq!(answer.responses[0].error_code, 0);
+    let response = Wire::connect(broker.port()).request(4, &request);
+    assert_eq!(response.responses[0].error_code, 0);
 }
 
 /// Produces records with these values, through a producer of their own: one that stays would see to it

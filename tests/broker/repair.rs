@@ -87,9 +87,9 @@ fn a_cut_segment_takes_its_partition_offline_and_a_repair_brings_it_back() {
     // One damaged partition does not take the broker out of service, and everybody names it.
     let named = "partition 0 of topic damaged is offline";
     for path in ["/health", "/health/ready"] {
-        let answer = get(broker.port(), path);
-        assert_eq!(answer.status, 200);
-        assert!(answer.body.contains(named), "{path}: {}", answer.body);
+        let response = get(broker.port(), path);
+        assert_eq!(response.status, 200);
+        assert!(response.body.contains(named), "{path}: {}", response.body);
     }
     let damaged = "chronik_partition_damaged{topic=\"damaged\",partition=\"0\"} 1\n";
     assert!(get(broker.port(), "/metrics").body.contains(damaged));

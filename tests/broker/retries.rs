@@ -42,9 +42,9 @@ impl Relay {
             }
             pauses.iter().for_each(pause);
             broker.send_frame(&request);
-            let answer = broker.receive()?;
+            let response = broker.receive()?;
             pauses.iter().for_each(pause);
-            client.send_frame(&answer);
+            client.send_frame(&response);
         }
     }
 }

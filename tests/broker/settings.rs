@@ -12,8 +12,8 @@ use crate::support::wire::{Wire, TIMEOUT_MS};
 use crate::support::{eventually, Broker};
 
 fn metadata(wire: &mut Wire, topic: &str) -> (i16, usize) {
-    let answer = wire.request(9, &requests::metadata(&[topic]));
-    (answer.topics[0].error_code, answer.topics[0].partitions.len())
+    let response = wire.request(9, &requests::metadata(&[topic]));
+    (response.topics[0].error_code, response.topics[0].partitions.len())
 }
 
 #[test]
@@ -29,13 +29,13 @@ fn topics_stay_when_deletion_is_off() {
     let broker = Broker::start_with(&["--delete-topic-enable", "false"]);
     let mut wire = Wire::connect(broker.port());
     create(&mut wire, "kept", &[]);
-    let answer = wire.request(6, &requests::delete_topic("kept", TIMEOUT_MS, 6));
-    assert_eq!(answer.responses[0].error_code, 73);
+    let response = wire.request(6, &requests::delete_topic("kept", TIMEOUT_MS, 6));
+    assert_eq!(response.responses[0].error_code, 73);
     assert_eq!(metadata(&mut wire, "kept"), (0, 1));
 }
 
 #[test]
-fn one_answer_is_no_larger_than_the_broker_allows() {
+fn one_response_is_no_larger_than_the_broker_allows() {
     let broker = Broker::start_with(&["--fetch-max-bytes", "2000"]);
     let mut wire = Wire::connect(broker.port());
     create(&mut wire, "read", &[]);
@@ -45,8 +45,8 @@ fn one_answer_is_no_larger_than_the_broker_allows() {
     }
     let request =
         requests::fetch("read", 0, 0, 1 << 20).with_max_bytes(1 << 20).with_max_wait_ms(100);
-    let answer = wire.request(12, &request);
-    let records = answer.responses[0].partitions[0].records.clone().unwrap_or_default();
+    let response = wire.request(12, &request);
+    let records = response.responses[0].partitions[0].records.clone().unwrap_or_default();
     assert_eq!(records.len(), 2000 / one.len() * one.len());
 }
 
@@ -60,8 +60,8 @@ fn connections_are_limited_in_number() {
     Wire::connect(broker.port()).assert_closed("one connection too many");
     drop(second);
     let request = MetadataRequest::default();
-    let answers = || Wire::connect(broker.port()).call(ApiKey::Metadata, 9, &request).is_some();
-    eventually("there is room again", answers);
+    let responses = || Wire::connect(broker.port()).call(ApiKey::Metadata, 9, &request).is_some();
+    eventually("there is room again", responses);
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn connections_are_limited_by_address_and_while_running() {
     let from = |last: u8| Wire::connect_from(Ipv4Addr::new(127, 0, 0, last), broker.port());
     let mut kept = [from(5), from(5), from(9)];
     for wire in &mut kept {
-        // Answered, so counted: the shards accept in no order.
+        // It has a response, so it is counted: the shards accept in no order.
         assert_eq!(metadata(wire, "a").0, 0);
     }
     from(5).assert_closed("the third of an address that may have two");
@@ -105,8 +105,8 @@ fn connections_are_limited_by_address_and_while_running() {
 
 /// Sets a dynamic configuration of all brokers.
 fn alter(wire: &mut Wire, name: &'static str, value: &'static str) {
-    let answer = wire.request(1, &requests::set_config(requests::ALL_BROKERS, name, value));
-    assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0]);
+    let response = wire.request(1, &requests::set_config(requests::ALL_BROKERS, name, value));
+    assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses[0]);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_request_over_the_limit_closes_its_connection() {
 }
 
 #[test]
-fn relaxed_is_answered_and_says_its_name_everywhere() {
+fn relaxed_is_acknowledged_and_says_its_name_everywhere() {
     let mut broker = Broker::start_with(&["--flush", "relaxed"]);
     broker.wait_for_line("durability  relaxed: writes are acknowledged BEFORE they are on disk");
     broker.wait_for_line("flush = relaxed: a crash can lose acknowledged records");

@@ -1,4 +1,4 @@
-//! Every version that the broker advertises is served: a plain request gets an answer that decodes.
+//! Every version that the broker advertises is served: a plain request gets a response that decodes.
 //!
 //! The codec refuses to encode a field that a version lacks, and then the connection closes; only
 //! asking for each version shows it.
@@ -27,7 +27,7 @@ fn group() -> GroupId {
 }
 
 #[test]
-fn every_advertised_version_is_answered() {
+fn every_advertised_version_is_served() {
     let broker = Broker::start();
     populate(&broker);
     let mut wire = Wire::connect(broker.port());
@@ -84,11 +84,12 @@ fn ask(broker: &Broker, key: ApiKey, version: i16, id: Uuid) -> Result<(), Strin
     let mut body = BytesMut::new();
     request.encode(&mut body, version).map_err(|error| format!("request: {error}"))?;
     let mut wire = Wire::connect(broker.port());
-    let mut answer = wire.call_with(key, version, &body).ok_or("closed")?;
-    ResponseKind::decode(key, &mut answer, version).map_err(|error| format!("answer: {error}"))?;
-    match answer.is_empty() {
+    let mut response = wire.call_with(key, version, &body).ok_or("closed")?;
+    ResponseKind::decode(key, &mut response, version)
+        .map_err(|error| format!("answer: {error}"))?;
+    match response.is_empty() {
         true => Ok(()),
-        false => Err(format!("{} bytes after the answer", answer.len())),
+        false => Err(format!("{} bytes after the answer", response.len())),
     }
 }
 
@@ -263,7 +264,7 @@ fn admin(key: ApiKey, version: i16) -> Option<RequestKind> {
     })
 }
 
-/// What is answered the same whatever is asked, or needs nothing to be asked for.
+/// What has the same response whatever is asked, or needs nothing to be asked for.
 fn plain(key: ApiKey) -> Option<RequestKind> {
     macro_rules! defaults {
         ($($name:ident: $type:ident),* $(,)?) => {

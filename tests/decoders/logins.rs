@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use net::listener::{Listener, Sasl};
-use net::{Answer, ApiKey, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
+use net::{ApiKey, HttpRequest, HttpResponse, LocalFuture, Request, Response, Service};
 use security::sasl::{kerberos, Account, Credential, Hash, Issuer, KeySet, Mechanism, Users};
 use security::Reloadable;
 
@@ -30,7 +30,7 @@ pub fn login(bytes: &[u8]) {
     });
 }
 
-/// What the server of an OAuth issuer answers.
+/// The responses of the server of an OAuth issuer.
 pub fn key_set(bytes: &[u8]) {
     let _ = KeySet::parse(bytes);
 }
@@ -72,12 +72,12 @@ impl Users for Locked {
 }
 
 impl Service for Locked {
-    fn call(&self, request: Request) -> LocalFuture<Answer> {
+    fn call(&self, request: Request) -> LocalFuture<Response> {
         assert_eq!(request.api_key, ApiKey::ApiVersions, "it reached the broker without a login");
-        Box::pin(async { Answer::None })
+        Box::pin(async { Response::None })
     }
 
-    fn http(&self, _: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpAnswer> {
+    fn http(&self, _: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpResponse> {
         panic!("HTTP reached the broker without a login")
     }
 }

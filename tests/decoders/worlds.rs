@@ -11,7 +11,7 @@ use bootstrap::Identity as NodeIdentity;
 use bytes::{Bytes, BytesMut};
 use net::listener::Listener;
 use net::{
-    serve_on_listener, Answer, HttpAnswer, HttpRequest, Limits, LocalFuture, Network, Request,
+    serve_on_listener, HttpRequest, HttpResponse, Limits, LocalFuture, Network, Request, Response,
     Service,
 };
 use raft::{Committed, Groups, GroupsOptions, Leadership, Machine};
@@ -279,9 +279,9 @@ pub fn converse(bytes: &[u8], server: fn() -> (Listener, Rc<dyn Service>)) {
             let _ = client.write_all(&mut vec![part]).await;
             shard.sleep(Duration::from_millis(1)).await;
         }
-        let mut answers = BytesMut::new();
+        let mut responses = BytesMut::new();
         let reading =
-            async { while client.read_into(&mut answers).await.is_ok_and(|bytes| bytes > 0) {} };
+            async { while client.read_into(&mut responses).await.is_ok_and(|bytes| bytes > 0) {} };
         let _ = shard.timeout(Duration::from_secs(1), reading).await;
         client.shutdown();
         drop(client);
@@ -293,20 +293,20 @@ pub fn converse(bytes: &[u8], server: fn() -> (Listener, Rc<dyn Service>)) {
 /// Of all requests of the connection together.
 const MEMORY_BYTES: usize = 1 << 20;
 
-/// Answers HTTP, and no request.
+/// Serves HTTP, and no request.
 struct Echo;
 
 impl Service for Echo {
-    fn call(&self, request: Request) -> LocalFuture<Answer> {
+    fn call(&self, request: Request) -> LocalFuture<Response> {
         Box::pin(async move {
             match request.correlation_id % 2 {
-                0 => Answer::None,
-                _ => Answer::Encoded(vec![Bytes::from_static(b"fine")]),
+                0 => Response::None,
+                _ => Response::Encoded(vec![Bytes::from_static(b"fine")]),
             }
         })
     }
 
-    fn http(&self, request: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpAnswer> {
-        Box::pin(async move { HttpAnswer::text(200, request.path + &request.query) })
+    fn http(&self, request: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpResponse> {
+        Box::pin(async move { HttpResponse::text(200, request.path + &request.query) })
     }
 }

@@ -118,17 +118,17 @@ fn exchange<R: Request>(stream: &mut TcpStream, frame: &[u8], version: i16) -> R
     stream.write_all(frame).expect("sent");
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("an answer");
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).expect("a whole answer");
-    let mut answer = Bytes::from(answer);
-    ResponseHeader::decode(&mut answer, R::Response::header_version(version)).expect("a header");
-    R::Response::decode(&mut answer, version).expect("an answer that can be decoded")
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).expect("a whole answer");
+    let mut response = Bytes::from(response);
+    ResponseHeader::decode(&mut response, R::Response::header_version(version)).expect("a header");
+    R::Response::decode(&mut response, version).expect("an answer that can be decoded")
 }
 
 fn create(stream: &mut TcpStream) {
     let request = requests::metadata(&[TOPIC]);
-    let answer = exchange::<MetadataRequest>(stream, &frame(&request, 9), 9);
-    assert_eq!(answer.topics[0].error_code, 0);
+    let response = exchange::<MetadataRequest>(stream, &frame(&request, 9), 9);
+    assert_eq!(response.topics[0].error_code, 0);
 }
 
 /// A produce of one batch with so many records.
@@ -153,8 +153,8 @@ fn cost(stream: &mut TcpStream, records: usize, payload_bytes: usize) -> Cost {
     let round = || {
         let before = (ALLOCATIONS.load(Ordering::Relaxed), BYTES.load(Ordering::Relaxed));
         for _ in 0..REQUESTS_PER_ROUND {
-            let answer = exchange::<ProduceRequest>(stream, &frame, 9);
-            let told = &answer.responses[0].partition_responses[0];
+            let response = exchange::<ProduceRequest>(stream, &frame, 9);
+            let told = &response.responses[0].partition_responses[0];
             assert_eq!(told.error_code, 0, "{told:?}");
         }
         let after = (ALLOCATIONS.load(Ordering::Relaxed), BYTES.load(Ordering::Relaxed));

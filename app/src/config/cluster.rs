@@ -64,7 +64,7 @@ impl Config {
             && self.enabled != Some(false)
     }
 
-    /// Whether this node gossips, or will unless Raft ports answer.
+    /// Whether this node gossips, or will unless Raft ports respond.
     fn may_gossip(&self) -> bool {
         matches!(self.method(), Some(Method::Gossip(_) | Method::AddressesOrGossip { .. }))
     }

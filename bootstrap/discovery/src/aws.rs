@@ -20,7 +20,7 @@ const METADATA: &str = "http://169.254.169.254";
 /// cluster.
 const STATES: [&str; 4] = ["pending", "running", "stopping", "stopped"];
 const API_VERSION: &str = "2016-11-15";
-/// An answer names the next page. This many are read at most.
+/// A response names the next page. This many are read at most.
 const PAGES_MAX: usize = 100;
 /// A source of credentials has this much time.
 const SIGNATURE_LIMIT: Duration = Duration::from_secs(10);
@@ -75,10 +75,10 @@ impl Aws {
                 .await;
             let request =
                 request.unwrap_or_else(|_| Err(no_credentials("no source has responded")))?;
-            let answer = client.send(shard, request).await?.success()?;
-            let answer = String::from_utf8_lossy(&answer);
-            addresses.extend(texts(&answer, &["instancesSet", "item", "privateIpAddress"]));
-            page = texts(&answer, &["DescribeInstancesResponse", "nextToken"]).pop();
+            let response = client.send(shard, request).await?.success()?;
+            let response = String::from_utf8_lossy(&response);
+            addresses.extend(texts(&response, &["instancesSet", "item", "privateIpAddress"]));
+            page = texts(&response, &["DescribeInstancesResponse", "nextToken"]).pop();
             if page.is_none() {
                 break;
             }
@@ -136,12 +136,12 @@ async fn region(shard: &Shard, client: &Client, server: &str) -> io::Result<Stri
     };
     let life = [("x-aws-ec2-metadata-token-ttl-seconds", "60"), ("content-length", "0")];
     let token = request("PUT", &format!("{server}/latest/api/token"), &life)?;
-    let token = client.send(shard, token).await.and_then(|answer| answer.success());
+    let token = client.send(shard, token).await.and_then(|response| response.success());
     let token = String::from_utf8_lossy(&token.map_err(explained)?).into_owned();
     let url = format!("{server}/latest/meta-data/placement/region");
     let question = request("GET", &url, &[("x-aws-ec2-metadata-token", token.trim())])?;
-    let answer = client.send(shard, question).await.and_then(|answer| answer.success());
-    Ok(String::from_utf8_lossy(&answer.map_err(explained)?).trim().to_owned())
+    let response = client.send(shard, question).await.and_then(|response| response.success());
+    Ok(String::from_utf8_lossy(&response.map_err(explained)?).trim().to_owned())
 }
 
 /// The texts of all XML elements whose names, from the outside in, end with `path`.

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
-use net::http_client::{self, Answer};
+use net::http_client::{self, Response};
 use net::tls::Trust;
 use rt::Shard;
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct Client {
@@ -24,15 +24,19 @@ impl Client {
         self.trust.replace(Some(trust));
     }
 
-    pub(crate) async fn send(&self, shard: &Shard, request: Request<Bytes>) -> io::Result<Answer> {
+    pub(crate) async fn send(
+        &self,
+        shard: &Shard,
+        request: Request<Bytes>,
+    ) -> io::Result<Response> {
         let is_secure = request.uri().scheme_str() == Some("https");
         if is_secure && self.trust.borrow().is_none() {
             self.trust(Trust::of_machine(shard).await?);
         }
         let (trust, server) = (self.trust.borrow().clone(), request.uri().clone());
-        let answer = http_client::send(shard, request, trust.as_ref(), ANSWER_LIMIT).await;
+        let response = http_client::send(shard, request, trust.as_ref(), RESPONSE_LIMIT).await;
         let server = server.authority().map(ToString::to_string).unwrap_or_default();
-        answer.map_err(|error| io::Error::new(error.kind(), format!("{server}: {error}")))
+        response.map_err(|error| io::Error::new(error.kind(), format!("{server}: {error}")))
     }
 }
 

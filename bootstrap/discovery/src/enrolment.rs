@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::client::{request, Client};
 use crate::encoded;
 
-/// The server's answer to the creation of an entry that exists.
+/// The server's response to the creation of an entry that exists.
 const PRECONDITION_FAILED: u16 = 412;
 
 /// A node's entry in the directory.
@@ -73,8 +73,8 @@ impl Enrolment {
 
     async fn fetch(&self, shard: &Shard, path: &str) -> io::Result<Value> {
         let url = format!("{}{path}?quorum=true", self.url);
-        let answer = self.client.send(shard, request("GET", &url, &[])?).await?;
-        Ok(serde_json::from_slice(&answer.success()?)?)
+        let response = self.client.send(shard, request("GET", &url, &[])?).await?;
+        Ok(serde_json::from_slice(&response.success()?)?)
     }
 
     /// False if the condition does not hold.
@@ -84,11 +84,11 @@ impl Enrolment {
         let request = Request::put(format!("{url}/{name}?{condition}"))
             .header("content-type", "application/x-www-form-urlencoded")
             .body(Bytes::from(format!("value={value}")));
-        let answer = self.client.send(shard, request.map_err(io::Error::other)?).await?;
-        if answer.status == PRECONDITION_FAILED {
+        let response = self.client.send(shard, request.map_err(io::Error::other)?).await?;
+        if response.status == PRECONDITION_FAILED {
             return Ok(false);
         }
-        answer.success().map(|_| true)
+        response.success().map(|_| true)
     }
 }
 

@@ -59,14 +59,14 @@ impl Kubernetes {
             format!("https://{server}/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
         let token = format!("Bearer {token}");
         let headers = [("authorization", token.as_str()), ("accept", "application/json")];
-        let answer = client.send(shard, request("GET", &url, &headers)?).await?;
-        if answer.status == 403 {
+        let response = client.send(shard, request("GET", &url, &headers)?).await?;
+        if response.status == 403 {
             return Err(io::Error::other(format!(
                 "the service account must not list the pods of the namespace {namespace}: give it a Role \
-                 with the verb `list` for `pods` ({answer:?})"
+                 with the verb `list` for `pods` ({response:?})"
             )));
         }
-        Ok(addresses_in(&serde_json::from_slice(&answer.success()?)?))
+        Ok(addresses_in(&serde_json::from_slice(&response.success()?)?))
     }
 }
 

@@ -53,7 +53,7 @@ impl Provider {
         Ok(Provider { client: Client::default(), kind, signer: None })
     }
 
-    /// AWS answers only signed requests.
+    /// AWS responds only to signed requests.
     pub fn signed_by(self, signer: Option<Arc<dyn AwsSigner>>) -> Provider {
         Provider { signer, ..self }
     }

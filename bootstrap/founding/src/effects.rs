@@ -8,14 +8,14 @@ use crate::message::Message;
 use crate::stored::Stored;
 
 /// The effects of one event. Until `persist` is durable, the caller must not carry out the others
-/// or pass further events: if an answer is sent and its promise is lost, a second cluster could be
+/// or pass further events: if a response is sent and its promise is lost, a second cluster could be
 /// founded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Effects {
     /// Replaces the stored state. If that fails, the process must stop.
     pub persist: Option<Stored>,
-    /// The answer, to be sent on the connection of the received message.
+    /// The response, to be sent on the connection of the received message.
     pub reply: Option<Message>,
     /// Messages to peers. They may be lost, duplicated, delayed and reordered.
     pub send: Vec<(NodeId, Message)>,

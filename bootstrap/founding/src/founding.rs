@@ -76,7 +76,7 @@ pub(crate) enum Mutation {
     AnyUuid,
     /// A majority of the expected nodes is enough to begin.
     PartialList,
-    /// A node founds a cluster although nobody answers at an address.
+    /// A node founds a cluster although nobody responds at an address.
     GapsIgnored,
     /// A directory may name any number of nodes.
     FewNamed,
@@ -112,7 +112,7 @@ pub(crate) enum Stage {
 /// What a node does not know about others that are not listed, as sentences for operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Gaps {
-    /// Why there may be nodes that it has not heard of: nobody answers at an address, for example.
+    /// Why there may be nodes that it has not heard of: nobody responds at an address, for example.
     pub unknown: Vec<String>,
     /// Why others may not find this node. They may hear from it all the same.
     pub unlisted: Vec<String>,
@@ -121,7 +121,7 @@ pub struct Gaps {
 /// The founding of a cluster, from the view of one node.
 ///
 /// [`Founding::start`] begins; then [`Founding::receive`] and [`Founding::tick`] in any order, as
-/// long as the process runs: members answer nodes that start later.
+/// long as the process runs: members respond to nodes that start later.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Founding {
     pub(crate) config: Config,
@@ -249,10 +249,10 @@ impl Founding {
         let (me, question) = (self.config.node, body.is_question());
         if from.uuid == self.config.uuid {
             // A hello of this very node, to an address that leads back.
-            self.report(Trouble::OtherAddress { asked: to, answers: me }, &mut out);
+            self.report(Trouble::OtherAddress { asked: to, responder: me }, &mut out);
             return out;
         }
-        let answer = if from.cluster_name != self.config.cluster_name {
+        let response = if from.cluster_name != self.config.cluster_name {
             let (node, name) = (from.node, from.cluster_name.clone());
             self.report(Trouble::OtherName { node, name }, &mut out);
             Some(Body::Here { asked: to })
@@ -267,7 +267,7 @@ impl Founding {
                 false => Some(Body::Here { asked: to }),
             }
         };
-        out.reply = answer.filter(|_| question).map(|body| self.message(from.node, body));
+        out.reply = response.filter(|_| question).map(|body| self.message(from.node, body));
         self.advance(&mut out);
         out
     }
@@ -326,7 +326,7 @@ impl Founding {
     }
 
     /// While it is barred, this node begins and joins no ballot, and still learns of a cluster. The caller has
-    /// signs that a cluster exists whose members are not among the peers, or cannot answer this node.
+    /// signs that a cluster exists whose members are not among the peers, or cannot respond to this node.
     pub fn set_barred(&mut self, barred: bool) {
         self.barred = barred;
     }
@@ -403,7 +403,7 @@ impl Founding {
 
     fn handle(&mut self, from: &Sender, body: Body, out: &mut Effects) -> Option<Body> {
         match &self.stage {
-            Stage::Member { .. } => return self.answer_as_member(from, out),
+            Stage::Member { .. } => return self.respond_as_member(from, out),
             Stage::Joining(cluster) => {
                 let founder = cluster.names(from.node, from.uuid);
                 return Some(match founder {
@@ -423,7 +423,7 @@ impl Founding {
                 return Some(self.vote_for(from, ballot, cluster, out))
             }
             Body::Here { asked } if asked != from.node => {
-                self.report(Trouble::OtherAddress { asked, answers: from.node }, out);
+                self.report(Trouble::OtherAddress { asked, responder: from.node }, out);
             }
             Body::Here { .. } => {}
             Body::Promise { ballot, accepted } => self.take_promise(from, ballot, accepted, out),
@@ -445,8 +445,8 @@ impl Founding {
         None
     }
 
-    /// The answer of a member to a node that looks for a cluster.
-    fn answer_as_member(&mut self, from: &Sender, out: &mut Effects) -> Option<Body> {
+    /// The response of a member to a node that looks for a cluster.
+    fn respond_as_member(&mut self, from: &Sender, out: &mut Effects) -> Option<Body> {
         let Stage::Member { cluster, members } = &self.stage else { return None };
         let here = Body::Here { asked: self.config.node };
         let (node, ours) = (from.node, cluster.reference());
@@ -466,7 +466,7 @@ impl Founding {
         Some(here)
     }
 
-    /// A member has answered that the cluster exists.
+    /// A member has responded that the cluster exists.
     fn learn(&mut self, from: &Sender, cluster: Cluster, founder: bool, out: &mut Effects) {
         if !self.is_peer(from.node) {
             return;

@@ -7,7 +7,7 @@
 //!
 //! Without a list of peers, each node's list is a guess until it votes: of all nodes that it has heard
 //! of, as many as found the cluster, those with the lowest ids. Others may have heard of other nodes, so
-//! a ballot begins only when all nodes of the list have the same one, and somebody has answered at every
+//! a ballot begins only when all nodes of the list have the same one, and somebody has responded at every
 //! address. Whoever votes keeps its list for good. No cluster is proposed until *all* nodes of the list
 //! have promised: then none of them can found another one with nodes that this one has not heard of.
 //! From then on a majority is enough. `named.rs` has the rules for a list that a directory gives.
@@ -254,7 +254,7 @@ impl Founding {
         });
     }
 
-    /// The answer to a hello.
+    /// The response to a hello.
     pub(crate) fn greeting(&self, from: &Sender) -> Body {
         match self.stored.known.get(&from.node) {
             Some(known) if *known != from.uuid && !self.is_mutated(Mutation::AnyUuid) => {

@@ -1,7 +1,7 @@
 //! The messages between nodes before a cluster exists. Plain values.
 //!
 //! Each message describes its sender, so that no message depends on an earlier one. Questions
-//! ([`Body::is_question`]) are answered on their own connection.
+//! ([`Body::is_question`]) get their responses on their own connection.
 
 use std::collections::BTreeMap;
 
@@ -41,34 +41,34 @@ pub struct Sender {
 pub enum Body {
     /// Question: which node is at this address? Sent to every peer twice a second.
     Hello,
-    /// Answer without further information. `asked` is the node for which the question was meant.
+    /// Response without further information. `asked` is the node for which the question was meant.
     Here { asked: NodeId },
     /// Question: will you vote in this ballot? Only the votes of `electorate` count.
     Prepare { ballot: Ballot, electorate: BTreeMap<NodeId, Uuid> },
-    /// Answer: this node will not vote in lower ballots. `accepted` is its last vote for a cluster.
+    /// Response: this node will not vote in lower ballots. `accepted` is its last vote for a cluster.
     Promise { ballot: Ballot, accepted: Option<(Ballot, Cluster)> },
     /// Question: do you vote for this cluster?
     Accept { ballot: Ballot, cluster: Cluster },
-    /// Answer: yes.
+    /// Response: yes.
     Accepted { ballot: Ballot },
-    /// Answer: no, this node has promised a higher ballot.
+    /// Response: no, this node has promised a higher ballot.
     Behind { promised: Ballot },
     /// The cluster exists. `founder`: the receiver is a founding member and was not removed.
     Founded { cluster: Cluster, founder: bool },
-    /// Answer: this node id is known with another UUID.
+    /// Response: this node id is known with another UUID.
     OtherUuid { node: NodeId, known: Uuid },
-    /// Question to a member: may I join? The metadata decide, so [`crate::Founding`] does not answer it.
+    /// Question to a member: may I join? The metadata decide, so [`crate::Founding`] does not respond to it.
     Admit,
-    /// Answer: the cluster knows the asker with this replica of `__meta`, and has these members.
+    /// Response: the cluster knows the asker with this replica of `__meta`, and has these members.
     Admitted { replica: ReplicaId, members: Vec<Peer> },
-    /// Answer: the asker was a member, and the cluster has removed it.
+    /// Response: the asker was a member, and the cluster has removed it.
     Removed,
-    /// Question of a member to a node that waits for an operator: will you join this cluster? It answers with
+    /// Question of a member to a node that waits for an operator: will you join this cluster? It responds with
     /// [`Body::Admit`] if it will.
     Invite { cluster: Cluster },
     /// Question: as [`Body::Admit`], with wishes that count from format level 2 on. With `stands_by`, the asker wants no replica and no vote.
     Apply { replaces: Replaces, stands_by: bool },
-    /// Answer: the asker cannot take the place of the member with its id yet, for this reason.
+    /// Response: the asker cannot take the place of the member with its id yet, for this reason.
     Waits { reason: String },
 }
 

@@ -1,7 +1,7 @@
 //! Founding members that nobody has counted beforehand: all nodes that a directory, such as DNS, names.
 //!
 //! Nodes may have different views of the directory, and each view may change. A node's list is the nodes of its own
-//! view. It is ready to vote when the view is steady, names enough nodes, and all of them have answered. As with an
+//! view. It is ready to vote when the view is steady, names enough nodes, and all of them have responded. As with an
 //! expected number, no cluster is proposed until *all* nodes of the list have promised with the same list.
 //!
 //! A node that has voted never drops a node from its list, but it may add some, so that a directory which grows
@@ -19,9 +19,9 @@ pub const NAMED_MIN: u16 = 3;
 /// One node's view of the directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Named {
-    /// The nodes that have answered at its addresses. This node is among them if an address leads to it.
+    /// The nodes that have responded at its addresses. This node is among them if an address leads to it.
     pub nodes: PeerSet,
-    /// How many nodes it names, including those that have not answered.
+    /// How many nodes it names, including those that have not responded.
     pub count: u16,
     /// It has not changed for so long that no other node should have an older view.
     pub is_steady: bool,

@@ -47,7 +47,7 @@ pub(crate) enum Trouble {
     },
     OtherAddress {
         asked: NodeId,
-        answers: NodeId,
+        responder: NodeId,
     },
     OtherList {
         node: NodeId,
@@ -101,9 +101,9 @@ impl fmt::Display for Trouble {
                 "node {node} looks for a cluster named `{name}`, which is not this one: correct \
                  cluster_name, or the addresses in [[peers]]"
             ),
-            Trouble::OtherAddress { asked, answers } => write!(
+            Trouble::OtherAddress { asked, responder } => write!(
                 f,
-                "node {answers} responds at the address of node {asked}: correct that address in \
+                "node {responder} responds at the address of node {asked}: correct that address in \
                  [[peers]], or the node_id of one of them"
             ),
             Trouble::OtherList { node, theirs, ours } => write!(

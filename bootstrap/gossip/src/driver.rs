@@ -15,7 +15,7 @@ use crate::member::Member;
 
 /// The longest datagram that the kernel delivers.
 const DATAGRAM_BYTES_MAX: usize = 1 << 16;
-/// How often the configured addresses are called while nobody is known, while some of them do not answer, and later:
+/// How often the configured addresses are called while nobody is known, while some of them do not respond, and later:
 /// two groups of nodes that do not know of each other find each other in this way.
 const CALL_INTERVAL_ALONE: Duration = Duration::from_millis(250);
 const CALL_INTERVAL_SILENT: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub struct Options {
 pub struct View {
     /// The other nodes that are there.
     pub members: Vec<Member>,
-    /// Configured hosts, as `HOST:PORT`, where nobody has ever answered. There may be nodes that this one does
+    /// Configured hosts, as `HOST:PORT`, where nobody has ever responded. There may be nodes that this one does
     /// not know of.
     pub silent: Vec<String>,
 }
@@ -71,7 +71,7 @@ pub async fn run(
         looked_up: RefCell::default(),
     });
     // It ends with this future, and the socket is closed then.
-    let _calling = shard.spawn(driver.clone().call(join, timing.answer_wait));
+    let _calling = shard.spawn(driver.clone().call(join, timing.response_wait));
     let mut buffer = BytesMut::with_capacity(DATAGRAM_BYTES_MAX);
     loop {
         // Not only when nothing has arrived: in a flood there is always another datagram.
@@ -100,7 +100,7 @@ struct Driver {
     gossip: RefCell<Gossip>,
     silent: RefCell<Vec<String>>,
     report: Box<dyn Fn(View)>,
-    /// Another node has been found, or this one has begun another life: others may answer now.
+    /// Another node has been found, or this one has begun another life: others may respond now.
     call_again: Notify,
     /// When the next refused datagram is worth a line in the log.
     report_at: Cell<Instant>,
@@ -131,7 +131,7 @@ impl Driver {
     }
 
     /// Calls the configured addresses again and again.
-    async fn call(self: Rc<Self>, join: Vec<(String, u16)>, answer_wait: Duration) {
+    async fn call(self: Rc<Self>, join: Vec<(String, u16)>, response_wait: Duration) {
         loop {
             let mut called = Vec::new();
             for (host, port) in &join {
@@ -143,7 +143,7 @@ impl Driver {
                 }
                 called.push((format!("{host}:{port}"), addresses));
             }
-            self.shard.sleep(answer_wait).await;
+            self.shard.sleep(response_wait).await;
             self.note_silent(called);
             let is_alone = self.gossip.borrow().members().next().is_none();
             let pause = match self.silent.borrow().is_empty() {
@@ -155,18 +155,18 @@ impl Driver {
         }
     }
 
-    /// Notes where nobody has ever answered. A host may have addresses of IPv4 and IPv6, and use one kind only;
+    /// Notes where nobody has ever responded. A host may have addresses of IPv4 and IPv6, and use one kind only;
     /// there may be a node at each address of that kind.
     fn note_silent(&self, called: Vec<(String, Vec<SocketAddr>)>) {
-        let has_answered = |addresses: &[SocketAddr], is_ipv6: bool| {
+        let has_responded = |addresses: &[SocketAddr], is_ipv6: bool| {
             let gossip = self.gossip.borrow();
             let mut kind = addresses.iter().filter(|it| it.is_ipv6() == is_ipv6).peekable();
-            kind.peek().is_some() && kind.all(|address| gossip.has_answered(address))
+            kind.peek().is_some() && kind.all(|address| gossip.has_responded(address))
         };
         let is_silent = |addresses: &[SocketAddr]| {
-            !has_answered(addresses, false) && !has_answered(addresses, true)
+            !has_responded(addresses, false) && !has_responded(addresses, true)
         };
-        // Who has answered once is known, whatever its name resolves to later.
+        // Who has responded once is known, whatever its name resolves to later.
         let is_silent = |host: &String| {
             called.iter().any(|(name, addresses)| name == host && is_silent(addresses))
         };

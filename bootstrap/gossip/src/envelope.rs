@@ -53,8 +53,8 @@ impl From<FieldError> for Refusal {
 pub(crate) struct Received<'a> {
     pub sender: Uuid,
     pub number: u64,
-    /// The number of the datagram that this one answers; 0 for none.
-    pub answers: u64,
+    /// The number of the datagram to which this one responds; 0 for none.
+    pub in_response_to: u64,
     pub content: &'a [u8],
 }
 
@@ -91,7 +91,7 @@ impl Envelope {
         self.sent
     }
 
-    pub(crate) fn wrap(&mut self, content: &[u8], answers: u64) -> Vec<u8> {
+    pub(crate) fn wrap(&mut self, content: &[u8], in_response_to: u64) -> Vec<u8> {
         self.sent += 1;
         let mut out = Vec::with_capacity(content.len() + FRAME_BYTES);
         out.put_u8(VERSION);
@@ -100,7 +100,7 @@ impl Envelope {
         out.put_slice(self.sender.as_bytes());
         out.put_u64_le(self.life);
         out.put_u64_le(self.sent);
-        out.put_u64_le(answers);
+        out.put_u64_le(in_response_to);
         out.put_slice(content);
         if let Some(key) = &self.key {
             let signature = hmac::sign(key, &out);
@@ -125,11 +125,11 @@ impl Envelope {
             return Err(Refusal::Cluster);
         }
         let sender = Uuid::from_bytes(fields.array()?);
-        let (life, number, answers) = (fields.u64()?, fields.u64()?, fields.u64()?);
+        let (life, number, in_response_to) = (fields.u64()?, fields.u64()?, fields.u64()?);
         let signature = if is_signed { SIGNATURE_BYTES } else { 0 };
         let length = fields.remaining().checked_sub(signature).ok_or(FieldError::Short)?;
-        let received = Received { sender, number, answers, content: fields.bytes(length)? };
-        // Who has a key refuses the answers of a node without one, and says so.
+        let received = Received { sender, number, in_response_to, content: fields.bytes(length)? };
+        // Who has a key refuses the responses of a node without one, and says so.
         let Some(key) = &self.key else { return Ok(received) };
         if !is_signed {
             return Err(Refusal::Unsigned);

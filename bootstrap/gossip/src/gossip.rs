@@ -23,7 +23,7 @@ use crate::member::Member;
 
 /// With its frame, a datagram fits into the smallest packet of IPv6.
 const CONTENT_BYTES_MAX: usize = 1150;
-/// The latest calls to configured addresses that wait for an answer; older ones are forgotten.
+/// The latest calls to configured addresses that wait for a response; older ones are forgotten.
 const CALLS_MAX: usize = 1000;
 /// More nodes, lost ones included, are not accepted: a cluster has at most 256. Without a key anybody can invent some.
 pub const NODES_MAX: usize = 300;
@@ -37,21 +37,21 @@ const fn count(number: usize) -> NonZeroUsize {
 /// How long gossip waits for other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// For the answer to a probe, before other nodes are asked to try.
+    /// For the response to a probe, before other nodes are asked to try.
     pub probe_wait: Duration,
-    /// Between two probes. A node that has not answered by then is suspect, and has four periods to object.
+    /// Between two probes. A node that has not responded by then is suspect, and has four periods to object.
     pub probe_period: Duration,
     /// For the nodes at the configured addresses.
-    pub answer_wait: Duration,
+    pub response_wait: Duration,
 }
 
 impl Timing {
     /// In one datacentre. A node that is gone is noticed within two seconds: each node probes another one every 200 ms,
-    /// and four in a cluster of five find the one that does not answer within 600 ms as a rule. It has 800 ms to object.
+    /// and four in a cluster of five find the one that does not respond within 600 ms as a rule. It has 800 ms to object.
     pub const NEAR: Timing = Timing {
         probe_wait: Duration::from_millis(70),
         probe_period: Duration::from_millis(200),
-        answer_wait: Duration::from_millis(50),
+        response_wait: Duration::from_millis(50),
     };
 }
 
@@ -113,8 +113,8 @@ pub struct Gossip {
     senders: BTreeMap<Uuid, SocketAddr>,
     /// The latest calls, by the numbers of their datagrams.
     calls: BTreeMap<u64, SocketAddr>,
-    /// Called addresses from which an answer has come. That may have another sender, if its node has several.
-    answered: BTreeSet<SocketAddr>,
+    /// Called addresses from which a response has come. That may have another sender, if its node has several.
+    responded: BTreeSet<SocketAddr>,
 }
 
 impl Gossip {
@@ -144,11 +144,11 @@ impl Gossip {
             envelope,
             senders: BTreeMap::new(),
             calls: BTreeMap::new(),
-            answered: BTreeSet::new(),
+            responded: BTreeSet::new(),
         }
     }
 
-    /// Announces this node to an address. The answer of the node there names the others.
+    /// Announces this node to an address. The response of the node there names the others.
     pub fn call(&mut self, address: SocketAddr, now: Instant) -> Effects {
         let anyone = Member::anyone(address.ip().to_string(), address.port());
         let called = self.foca.announce(anyone, &mut self.out);
@@ -168,10 +168,11 @@ impl Gossip {
         from: SocketAddr,
         now: Instant,
     ) -> Result<Effects, Refusal> {
-        let Received { sender, number, answers, content } = self.envelope.unwrap(datagram, now)?;
+        let Received { sender, number, in_response_to, content } =
+            self.envelope.unwrap(datagram, now)?;
         // If this node's own address is configured too, the node calls itself.
         let is_own = sender == self.foca.identity().uuid;
-        self.answered.extend(self.calls.remove(if is_own { &number } else { &answers }));
+        self.responded.extend(self.calls.remove(if is_own { &number } else { &in_response_to }));
         if is_own {
             return Ok(Effects::default());
         }
@@ -215,9 +216,9 @@ impl Gossip {
         self.effects(now, None)
     }
 
-    /// Whether somebody has ever answered a call to this address.
-    pub(crate) fn has_answered(&self, address: &SocketAddr) -> bool {
-        self.answered.contains(address)
+    /// Whether somebody has ever responded to a call to this address.
+    pub(crate) fn has_responded(&self, address: &SocketAddr) -> bool {
+        self.responded.contains(address)
     }
 
     /// The other nodes that are there.
@@ -252,7 +253,7 @@ impl Gossip {
         self.timers.insert(key, timer);
     }
 
-    /// `received` is the sender and the number of the datagram that is answered.
+    /// `received` is the sender and the number of the datagram that gets this response.
     fn effects(&mut self, now: Instant, received: Option<(Uuid, u64)>) -> Effects {
         while let Some((delay, timer)) = self.out.to_schedule() {
             self.schedule(now + delay, timer);
@@ -275,8 +276,9 @@ impl Gossip {
             }
         }
         while let Some((to, content)) = self.out.to_send() {
-            let answers = received.filter(|(sender, _)| *sender == to.uuid);
-            let datagram = self.envelope.wrap(&content, answers.map_or(0, |(_, number)| number));
+            let in_response_to = received.filter(|(sender, _)| *sender == to.uuid);
+            let datagram =
+                self.envelope.wrap(&content, in_response_to.map_or(0, |(_, number)| number));
             effects.send.push((self.target(to), datagram));
         }
         effects

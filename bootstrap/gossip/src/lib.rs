@@ -1,7 +1,7 @@
 //! Nodes that find each other by gossip: SWIM over UDP, by foca. On shard 0.
 //!
 //! The settings of each node name at least one other, and the nodes tell each other of the rest. They also notice
-//! when one of them is gone, in one datacentre within two seconds: a node that does not answer is asked through others
+//! when one of them is gone, in one datacentre within two seconds: a node that does not respond is asked through others
 //! before it counts as lost.
 //!
 //! [`Gossip`] is a state machine without I/O: datagrams, calls and the time go in, [`Effects`] come out. [`run`]

@@ -165,7 +165,7 @@ fn a_flood_does_not_hold_up_the_shard() {
     });
     world.run_for(Duration::from_secs(2));
     let turns = turns.borrow();
-    // Nobody answers for them, so they are lost later.
+    // Nobody responds for them, so they are lost later.
     assert!(turns.len() >= FLOOD as usize, "{} were found", turns.len());
     let run = turns[FLOOD as usize - 1] - turns[0];
     assert!(run >= FLOOD / 4, "the other task has run {run} times during the flood");

@@ -18,7 +18,7 @@ const HOUR_MS: i64 = 3_600_000;
 /// Who each node has found.
 type Found = Rc<RefCell<BTreeMap<usize, BTreeSet<usize>>>>;
 
-/// Whether nobody has ever answered a node at an address that it was told.
+/// Whether nobody has ever responded to a node at an address that it was told.
 type Silent = Rc<RefCell<BTreeMap<usize, bool>>>;
 
 struct Ground {
@@ -158,7 +158,7 @@ fn nodes_that_do_not_reach_each_other_do_not_lose_each_other() {
 
 /// Both halves of a network that was cut before the nodes started know that there may be more.
 #[test]
-fn an_address_at_which_nobody_answers_is_named() {
+fn an_address_at_which_nobody_responds_is_named() {
     let ground = Ground::new(1, 3, 0, |_| None);
     ground.cut(&[1], &[2, 3]);
     ground.world.run_for(seconds(10));

@@ -16,7 +16,7 @@ use crate::census::Reading;
 use crate::formation::{Inbox, Input};
 use crate::places::Search;
 
-/// What a record's time to live is held to, so that an answer is neither asked for all the time nor believed
+/// What a record's time to live is held to, so that a response is neither asked for all the time nor believed
 /// for hours.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -135,17 +135,17 @@ impl Records {
         }
     }
 
-    /// The records of the first name that has any; otherwise the answer for the first name. Some servers refuse
+    /// The records of the first name that has any; otherwise the response for the first name. Some servers refuse
     /// a name that they do not have.
     async fn read(&mut self, shard: &Shard) -> io::Result<Services> {
         let mut first = None;
         for (tried, name) in self.names.iter().enumerate() {
-            let answer = shard.services(name, self.server).await;
-            if answer.as_ref().is_ok_and(|services| !services.found.is_empty()) {
+            let response = shard.services(name, self.server).await;
+            if response.as_ref().is_ok_and(|services| !services.found.is_empty()) {
                 self.names.truncate(tried + 1);
-                return answer;
+                return response;
             }
-            first.get_or_insert(answer);
+            first.get_or_insert(response);
         }
         first.expect("there is at least one name")
     }

@@ -1,6 +1,6 @@
 //! Addresses with the gossip port, where a Raft port was asked for: `--join node1:7946`.
 //!
-//! Each of them is a gossip address unless a Raft port answers there. Until one of the two answers, the driver of the
+//! Each of them is a gossip address unless a Raft port responds there. Until one of the two responds, the driver of the
 //! founding takes it for a Raft address at which nobody is, and so founds nothing. This node gossips only while it
 //! may have to: the nodes of a cluster whose Raft port is 7946 keep no port for gossip open. On shard 0.
 
@@ -21,9 +21,9 @@ use crate::formation::{Inbox, Input};
 use crate::places::Places;
 
 /// A firewall may drop TCP to a gossip port, and gossip must not wait long for that. A Raft port that is slower still
-/// answers the hellos of the founding.
+/// responds to the hellos of the founding.
 const ASK_LIMIT: Duration = Duration::from_millis(500);
-/// Between two questions of a member to an address at which nothing has answered.
+/// Between two questions of a member to an address at which nothing has responded.
 const MEMBER_PAUSE: Duration = Duration::from_secs(5);
 
 /// Addresses whose protocol is not known yet.
@@ -62,7 +62,7 @@ impl Undecided {
         while !undecided.is_empty() {
             let pause = if inbox.is_member() { MEMBER_PAUSE } else { RETRY_PAUSE };
             let _ = shard.timeout(pause, changed.notified()).await;
-            // Raft is asked after gossip has answered, since a node may have both at this port.
+            // Raft is asked after gossip has responded, since a node may have both at this port.
             let silent = silent.borrow().clone();
             let is_silent = |address: &String| silent.iter().any(|it| talk::is_same(it, address));
             let (left, gossips): (Vec<_>, Vec<_>) =
@@ -77,11 +77,11 @@ impl Undecided {
     }
 }
 
-/// The addresses at which no Raft port answers. A node refuses an empty question, and nothing else happens there.
+/// The addresses at which no Raft port responds. A node refuses an empty question, and nothing else happens there.
 async fn without_raft(network: &Network, addresses: Vec<String>) -> Vec<String> {
     let ask = |address: String| async move {
-        let answer = network.ask(&address, Bytes::new(), ASK_LIMIT).await;
-        answer.is_err_and(|error| !error.is_of_node()).then_some(address)
+        let response = network.ask(&address, Bytes::new(), ASK_LIMIT).await;
+        response.is_err_and(|error| !error.is_of_node()).then_some(address)
     };
     rt::join_all(addresses.into_iter().map(ask)).await.into_iter().flatten().collect()
 }

@@ -44,7 +44,7 @@ impl Talk {
         Talk { socket, options }
     }
 
-    /// Who answers at the configured addresses names all nodes that it knows, before it counts as an answer.
+    /// Who responds at the configured addresses names all nodes that it knows, before it counts as a response.
     pub(crate) fn announce(&self, places: &mut Places) {
         let join = &self.options.join;
         let silent: Vec<_> = join.iter().map(|(host, port)| raft_address(host, *port)).collect();
@@ -63,7 +63,7 @@ impl Talk {
     }
 
     /// Reports the nodes that gossip finds. After them, `note_silent` gets the configured addresses at which nobody
-    /// has answered.
+    /// has responded.
     pub(crate) async fn run(
         self,
         shard: Shard,
@@ -100,9 +100,9 @@ pub(crate) fn options(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> O
     let GossipOptions { bind, join, key } = gossip;
     let life = u64::try_from(shard.wall_ms()).unwrap_or_default();
     let ports = [bind.port(), own.peer.raft_port];
-    let Timings { probe_wait, probe_period, answer_wait, .. } = own.timings;
+    let Timings { probe_wait, probe_period, response_wait, .. } = own.timings;
     Options {
-        timing: Timing { probe_wait, probe_period, answer_wait },
+        timing: Timing { probe_wait, probe_period, response_wait },
         own: Member::new(own.peer.node, own.uuid, life, own.peer.host.clone(), ports),
         cluster_name: own.cluster_name.to_owned(),
         key: key.as_ref().map(|key| key.as_bytes().to_vec()),

@@ -1,6 +1,6 @@
 //! For how long the service records have been the same, as far as one node can know. Plain state, without I/O.
 //!
-//! Only answers count, not the clock: the records are steady when an answer confirms them after their TTL and ten
+//! Only responses count, not the clock: the records are steady when a response confirms them after their TTL and ten
 //! seconds. By then no cache has older ones, and whoever adds records one by one has probably finished.
 
 use std::collections::BTreeSet;
@@ -10,10 +10,10 @@ use rt::Instant;
 
 /// What is waited for beyond the TTL.
 const MARGIN: Duration = Duration::from_secs(10);
-/// However short the TTL is, an answer stands for so long: a few lost questions do not restart the wait.
+/// However short the TTL is, a response stands for so long: a few lost questions do not restart the wait.
 const VALIDITY_MIN: Duration = Duration::from_secs(5);
 
-/// A series of equal answers.
+/// A series of equal responses.
 #[derive(Clone, Debug)]
 pub(crate) struct Steadiness {
     addresses: BTreeSet<String>,
@@ -24,7 +24,7 @@ pub(crate) struct Steadiness {
 }
 
 impl Steadiness {
-    /// The series after another answer.
+    /// The series after another response.
     pub(crate) fn after(
         before: Option<Steadiness>,
         addresses: BTreeSet<String>,
@@ -57,9 +57,9 @@ impl Steadiness {
 mod tests {
     use super::*;
 
-    /// The seconds that are left after answers of (second, records, TTL).
-    fn left(answers: impl IntoIterator<Item = (u64, &'static str, u64)>) -> Option<u64> {
-        let last = answers.into_iter().fold(None, |before, (second, records, ttl)| {
+    /// The seconds that are left after responses of (second, records, TTL).
+    fn left(responses: impl IntoIterator<Item = (u64, &'static str, u64)>) -> Option<u64> {
+        let last = responses.into_iter().fold(None, |before, (second, records, ttl)| {
             let now = Instant::from_nanos(0) + Duration::from_secs(second);
             let addresses = records.chars().map(String::from).collect();
             Some(Steadiness::after(before, addresses, Duration::from_secs(ttl), now))
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_without_answers_restarts_the_wait_if_it_exceeds_the_ttl() {
+    fn a_time_without_responses_restarts_the_wait_if_it_exceeds_the_ttl() {
         assert_eq!(left([same(0..=10), same(15..=16)].concat()), None);
         assert_eq!(left([same(0..=10), same(16..=16)].concat()), Some(15));
     }

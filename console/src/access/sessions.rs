@@ -72,13 +72,13 @@ pub(crate) struct AboutSession {
 
 impl Question for AboutSession {
     const KIND: Kind = Kind::Session;
-    type Answer = Identity;
+    type Response = Identity;
 
     fn is_bulky(&self) -> bool {
         false
     }
 
-    async fn answer(self, console: &Console) -> Result<Identity> {
+    async fn respond(self, console: &Console) -> Result<Identity> {
         let token = Secret::new(self.token);
         let identity = console.sessions.identity(&console.broker, &token).ok_or_else(ended)?;
         if self.ends {

@@ -1,4 +1,4 @@
-//! The one table of paths: which operation answers, and which parameters it takes.
+//! The one table of paths: which operation responds, and which parameters it takes.
 //!
 //! To add an operation, add a line here and describe it in `openapi.yaml`. A test compares the two.
 
@@ -133,7 +133,7 @@ impl Operation {
         matches!(self.handler, Handler::Public(_))
     }
 
-    pub(crate) fn answer(&self, console: Console, input: Input) -> LocalFuture<Result<Reply>> {
+    pub(crate) fn respond(&self, console: Console, input: Input) -> LocalFuture<Result<Reply>> {
         match self.handler {
             Handler::Public(handler) => handler(console, input),
             Handler::Private(handler) => {

@@ -85,7 +85,7 @@ fn encoded(name: &str) -> String {
 }
 
 fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(body).map_err(|_| Error::malformed_answer())
+    serde_json::from_slice(body).map_err(|_| Error::malformed_response())
 }
 
 #[cfg_attr(not(feature = "schema-registry"), expect(unused_variables))]

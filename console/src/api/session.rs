@@ -74,7 +74,7 @@ pub(crate) async fn sign_out(console: Console, input: Input) -> Result<Reply> {
         .with_header(SET_COOKIE, &access::cookie(&console.broker, &input.visitor, None)))
 }
 
-/// A node that waits answers this in `http/waiting.rs`.
+/// A node that waits responds to this in `http/waiting.rs`.
 pub(crate) async fn waiting(_: Console, _: Input) -> Result<Reply> {
     Err(Error::new(409, "SERVING", "This node does not wait any more."))
 }

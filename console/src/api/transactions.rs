@@ -43,12 +43,12 @@ pub(crate) fn is_overdue(age_ms: i64, timeout_ms: i32) -> bool {
 pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (paging, survey) = (Paging::of(&call.query)?, Survey::of(&call.console).await);
     let ask = async |node| (node, open_at(&call, node, &paging, &survey).await);
-    let answers = rt::join_all(survey.nodes.keys().map(|node| ask(*node))).await;
+    let responses = rt::join_all(survey.nodes.keys().map(|node| ask(*node))).await;
     let (now_ms, mut rows, mut notes) = (call.console.shard().wall_ms(), Vec::new(), Vec::new());
-    for (node, answer) in answers {
+    for (node, response) in responses {
         let note =
             |it: &Error| format!("The transactions of node {node} are missing. {}", it.message);
-        let (open, is_cut) = answer.inspect_err(|it| notes.push(note(it))).unwrap_or_default();
+        let (open, is_cut) = response.inspect_err(|it| notes.push(note(it))).unwrap_or_default();
         notes.extend(
             is_cut.then(|| format!("Node {node} has more transactions. Filter by their id.")),
         );

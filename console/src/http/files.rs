@@ -18,7 +18,7 @@ pub(crate) fn serves(path: &str) -> bool {
     matches!(path, "/" | "/console" | OPENAPI) || path.starts_with("/console/")
 }
 
-pub(crate) fn answer(options: &Options, visit: &Visit) -> Reply {
+pub(crate) fn respond(options: &Options, visit: &Visit) -> Reply {
     if !visit.head.method.is_safe() {
         return Error::new(405, "WRONG_METHOD", "Use GET here.").into();
     }

@@ -1,4 +1,4 @@
-//! From a visit to its answer: the checks against other web pages, the limits, and the headers.
+//! From a visit to its response: the checks against other web pages, the limits, and the headers.
 //!
 //! The host name must be known, as for all HTTP of the broker. A browser may call the interface
 //! only from the console's own origin. A body is read only after its sender has been identified.
@@ -31,13 +31,13 @@ use reply::Reply;
 
 const API: &str = "/api/v1";
 pub(crate) const BODY_MAX_BYTES: usize = 4 << 20;
-/// Shorter bodies and answers are not counted. Only such a body may come before the sign-in.
+/// Shorter bodies and responses are not counted. Only such a body may come before the sign-in.
 const SMALL_BYTES: usize = 64 << 10;
 /// For all longer ones of a shard. They are apart, so that a client that reads nothing stops no write.
 const BODIES_BYTES: usize = 16 << 20;
-const ANSWERS_BYTES: usize = 48 << 20;
+const RESPONSES_BYTES: usize = 48 << 20;
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
-/// Requests of a shard's connections that are being answered.
+/// Requests of a shard's connections that are being handled.
 const REQUESTS_MAX: usize = 2048;
 /// A request with a longer body counts as several, which bounds the memory of bodies below `SMALL_BYTES`.
 const LIGHT_BODY_BYTES: usize = 8 << 10;
@@ -48,7 +48,7 @@ const THREADS_MAX: u64 = 2;
 
 pub(crate) struct Budgets {
     bodies: MemoryBudget,
-    answers: MemoryBudget,
+    responses: MemoryBudget,
     requests: Cell<usize>,
     pub reads: Semaphore,
     pub threads: Semaphore,
@@ -58,7 +58,7 @@ impl Default for Budgets {
     fn default() -> Budgets {
         Budgets {
             bodies: MemoryBudget::new(BODIES_BYTES),
-            answers: MemoryBudget::new(ANSWERS_BYTES),
+            responses: MemoryBudget::new(RESPONSES_BYTES),
             requests: Cell::new(0),
             reads: Semaphore::new(READS_MAX),
             threads: Semaphore::new(THREADS_MAX),
@@ -75,7 +75,7 @@ fn path_of<'v>(options: &Options, visit: &'v Visit) -> &'v str {
     proxy::own_path(options, visit.head.uri.path()).unwrap_or_default()
 }
 
-pub(crate) async fn answer(console: Console, visit: Visit) -> Page {
+pub(crate) async fn respond(console: Console, visit: Visit) -> Page {
     if let Some(reply) = without_broker(console.broker.options(), &visit) {
         if reply.is_refusal() {
             note_refusal(&console, &visit);
@@ -93,7 +93,7 @@ pub(crate) async fn within_budgets(
     call: impl AsyncFnOnce(Console, Visit) -> Result<Reply> + 'static,
     failed: fn(Error) -> Reply,
 ) -> Page {
-    let Budgets { answers, requests, .. } = &console.budgets;
+    let Budgets { responses, requests, .. } = &console.budgets;
     let is_light = visit.body.length().is_some_and(|bytes| bytes <= LIGHT_BODY_BYTES);
     let weight = if is_light { 1 } else { HEAVY_REQUEST };
     if requests.get() + weight > REQUESTS_MAX {
@@ -103,26 +103,26 @@ pub(crate) async fn within_budgets(
     let (only_reads, own) = (visit.head.method.is_safe(), console.clone());
     // A request runs to its end, and counts until then, even if its client goes away.
     let (sender, receiver) = rt::oneshot();
-    let answering = async move {
+    let responding = async move {
         let _ = sender.send(call(own.clone(), visit).await);
         own.budgets.requests.update(|count| count - weight);
     };
-    console.shard().spawn(answering).detach();
+    console.shard().spawn(responding).detach();
     let reply = receiver.await.unwrap_or_else(|_| Err(Error::busy())).unwrap_or_else(failed);
     match reply.size_bytes() {
         ..=SMALL_BYTES => reply.page(None),
-        _ if only_reads && answers.is_short() => failed(Error::busy()).page(None),
-        bytes => reply.page(Some(answers.charge(bytes))),
+        _ if only_reads && responses.is_short() => failed(Error::busy()).page(None),
+        bytes => reply.page(Some(responses.charge(bytes))),
     }
 }
 
-/// Answers with a refusal or a file. None for an allowed call of the interface.
+/// Responds with a refusal or a file. None for an allowed call of the interface.
 fn without_broker(options: &Options, visit: &Visit) -> Option<Reply> {
     if let Some(text) = shards::http::unknown_host(options, visit.host.as_deref()) {
         return Some(Error::new(421, "UNKNOWN_HOST", text.trim_end()).into());
     }
     if files::serves(path_of(options, visit)) {
-        return Some(files::answer(options, visit));
+        return Some(files::respond(options, visit));
     }
     let text = "Only the console's own pages may call this. Behind a proxy, set console_url.";
     let (origin, host) = (visit.header(ORIGIN.as_str()), visit.header(HOST.as_str()));
@@ -177,7 +177,7 @@ async fn call(console: &Console, visit: Visit) -> Result<Reply> {
     let max_bytes = if route.is_public() { SMALL_BYTES } else { BODY_MAX_BYTES };
     let (body, _charge) = read(console, visit.body, max_bytes).await?;
     let input = api::Input { visitor, identity, name, query, body };
-    broker.call(META_SHARD, move |broker| route.answer(Console::of(broker), input)).await
+    broker.call(META_SHARD, move |broker| route.respond(Console::of(broker), input)).await
 }
 
 pub(crate) async fn read(

@@ -1,4 +1,4 @@
-//! An answer of the console, and the headers that all its answers have.
+//! A response of the console, and the headers that all its responses have.
 //!
 //! A reply may pass from shard to shard.
 

@@ -17,12 +17,12 @@ pub fn site(options: &Options, reason: &Reason, path: &str) -> Option<Site> {
         super::serves(options, path).then(|| (options.clone(), reason.clone()))?;
     Some(Box::new(move |visit| {
         let reply = super::without_broker(&options, &visit);
-        let reply = reply.unwrap_or_else(|| answer(&options, &reason, &visit));
+        let reply = reply.unwrap_or_else(|| respond(&options, &reason, &visit));
         Box::pin(std::future::ready(reply.page(None)))
     }))
 }
 
-fn answer(options: &Options, reason: &Reason, visit: &Visit) -> Reply {
+fn respond(options: &Options, reason: &Reason, visit: &Visit) -> Reply {
     let path = super::path_of(options, visit).strip_prefix(super::API);
     match path.filter(|_| visit.head.method.is_safe()) {
         Some("/session") => Reply::json(&json!({

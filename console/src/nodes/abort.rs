@@ -23,9 +23,9 @@ pub(crate) struct Abort {
 impl Question for Abort {
     const KIND: Kind = Kind::Abort;
     const PATIENCE: Duration = Duration::from_secs(10);
-    type Answer = ();
+    type Response = ();
 
-    async fn answer(self, console: &Console) -> Result<()> {
+    async fn respond(self, console: &Console) -> Result<()> {
         let aborting = shards::api::transactions::abort(&console.broker, &self.id, self.started_ms);
         let outcome = console.shard().timeout(Self::PATIENCE, aborting).await;
         outcome.unwrap_or(Err(ErrorCode::RequestTimedOut)).map_err(|code| match code {

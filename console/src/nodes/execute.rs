@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use net::schema;
-use net::{Answer, ApiKey, ConnectionContext, ErrorCode, Request, RequestKind, StrBytes};
+use net::{ApiKey, ConnectionContext, ErrorCode, Request, RequestKind, Response, StrBytes};
 use prost::Message;
 use rt::Instant;
 use shards::metadata::access::Access;
@@ -48,7 +48,7 @@ pub(crate) struct Execute {
 impl Question for Execute {
     const KIND: Kind = Kind::Kafka;
     const PATIENCE: Duration = Duration::from_secs(15);
-    type Answer = Bytes;
+    type Response = Bytes;
 
     fn is_bulky(&self) -> bool {
         let may_wait = [ApiKey::Produce, ApiKey::OffsetCommit, ApiKey::ListOffsets];
@@ -56,7 +56,7 @@ impl Question for Execute {
             || may_wait.iter().all(|key| *key as i32 != self.api_key)
     }
 
-    async fn answer(mut self, console: &Console) -> Result<Bytes> {
+    async fn respond(mut self, console: &Console) -> Result<Bytes> {
         let broker = &console.broker;
         if self.user.is_none() && broker.options().security.authenticates() {
             let text = format!("Node {} demands a sign-in. Use its console.", broker.node_id());
@@ -72,22 +72,22 @@ impl Question for Execute {
         let muted = (self.user, api.key as i16);
         console.throttles.wait(broker, &muted).await?;
         let request = Request { version, body, size_bytes, ..blank_request(&context, api.key) };
-        let answering = shards::connections::answer(broker, request);
+        let responding = shards::connections::respond(broker, request);
         // A Produce is charged at once, and requests beside it must see that.
         console.throttles.note(broker, &muted, &context);
-        let answer = console.shard().timeout(Self::PATIENCE, answering).await;
+        let reply = console.shard().timeout(Self::PATIENCE, responding).await;
         console.throttles.note(broker, &muted, &context);
-        match answer.map_err(|_| ErrorCode::RequestTimedOut)? {
-            Answer::Encoded(pieces) => Ok(pieces.concat().into()),
-            Answer::Message(response) => {
+        match reply.map_err(|_| ErrorCode::RequestTimedOut)? {
+            Response::Encoded(pieces) => Ok(pieces.concat().into()),
+            Response::Message(response) => {
                 let mut out = BytesMut::new();
                 let encoded = response.encode(&mut out, version);
-                encoded.map(|()| out.freeze()).map_err(|_| Error::malformed_answer())
+                encoded.map(|()| out.freeze()).map_err(|_| Error::malformed_response())
             }
-            Answer::Close { reason } => {
+            Response::Close { reason } => {
                 Err(Error::unavailable(format!("It is refused: {reason}.")))
             }
-            Answer::None => Err(Error::malformed_answer()),
+            Response::None => Err(Error::malformed_response()),
         }
     }
 }

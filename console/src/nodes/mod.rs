@@ -2,7 +2,7 @@
 //!
 //! Two RPCs carry all kinds of requests, each as a [`Tagged`] message.
 //! A node whose console is off refuses these calls, and an older release those that it lacks. Then
-//! answers say what they lack, so no format level is needed. Fields may be added, but never changed.
+//! responses say what they lack, so no format level is needed. Fields may be added, but never changed.
 
 pub(crate) mod abort;
 pub(crate) mod execute;
@@ -49,14 +49,14 @@ pub(crate) enum Kind {
 pub(crate) trait Question: Message + Default {
     const KIND: Kind;
     const PATIENCE: Duration = Duration::from_secs(3);
-    type Answer: Message + Default;
+    type Response: Message + Default;
 
-    /// Whether it or its answer may be too long for an ordinary call.
+    /// Whether it or its response may be too long for an ordinary call.
     fn is_bulky(&self) -> bool {
         true
     }
 
-    async fn answer(self, console: &Console) -> Result<Self::Answer>;
+    async fn respond(self, console: &Console) -> Result<Self::Response>;
 }
 
 /// By node, and whether they are for [`BULK_CALL`].
@@ -73,27 +73,27 @@ pub(crate) async fn ask<Q: Question>(
     console: &Console,
     node: NodeId,
     question: Q,
-) -> Result<Q::Answer> {
+) -> Result<Q::Response> {
     if node == console.broker.node_id() {
-        return Box::pin(question.answer(console)).await;
+        return Box::pin(question.respond(console)).await;
     }
     if !is_public(Q::KIND as u8) && console.broker.options().security.is_distrusted() {
         return Err(unprotected());
     }
     let body = Tagged::new(Q::KIND as u8, &question);
-    let answer = call(console, node, body, question.is_bulky(), Q::PATIENCE).await?;
-    let decoded = match answer.tag() {
-        Some(0) => answer.message().map(Ok),
-        _ => answer.message().map(Err),
+    let response = call(console, node, body, question.is_bulky(), Q::PATIENCE).await?;
+    let decoded = match response.tag() {
+        Some(0) => response.message().map(Ok),
+        _ => response.message().map(Err),
     };
-    decoded.unwrap_or_else(|| Err(Error::malformed_answer()))
+    decoded.unwrap_or_else(|| Err(Error::malformed_response()))
 }
 
 /// Asks all nodes at once.
 pub(crate) async fn ask_all<Q: Question + Clone>(
     console: &Console,
     question: Q,
-) -> Vec<(NodeId, Result<Q::Answer>)> {
+) -> Vec<(NodeId, Result<Q::Response>)> {
     let image = console.broker.image();
     let one = async |node| (node, ask(console, node, question.clone()).await);
     rt::join_all(image.brokers().map(|it| one(it.id)).collect::<Vec<_>>()).await
@@ -114,10 +114,10 @@ async fn call(
     let slots = console.slots.0.borrow_mut().entry((node, is_bulky)).or_insert_with(new).clone();
     let slot = console.shard().timeout(patience, slots.acquire(1)).await;
     let _slot = slot.map_err(|_| Error::busy())?;
-    let answer = rpc.send(network, node, Place::Shard(META_SHARD), &body, patience).await;
-    answer.map_err(|error| match error {
+    let response = rpc.send(network, node, Place::Shard(META_SHARD), &body, patience).await;
+    response.map_err(|error| match error {
         RpcError::Transport(error) => failure(node, error),
-        RpcError::Malformed(_) => Error::malformed_answer(),
+        RpcError::Malformed(_) => Error::malformed_response(),
     })
 }
 
@@ -126,7 +126,7 @@ fn failure(node: NodeId, error: CallError) -> Error {
         CallError::Refused(_) => {
             format!("Node {node} is starting, runs an older release, or has its console off.")
         }
-        CallError::Long(..) | CallError::LongAnswer(_) => {
+        CallError::Long(..) | CallError::LongResponse(_) => {
             format!("Nodes pass at most 16 MiB to each other at once. Ask node {node} directly.")
         }
         CallError::NoPeer(_) | CallError::Unreachable(_) => {
@@ -149,21 +149,21 @@ fn unprotected() -> Error {
     Error::new(409, "UNPROTECTED_RAFT_PORT", text)
 }
 
-/// Answers a node that has proved less than clients must.
-pub(crate) async fn answer_distrusted(console: Console, question: Tagged) -> Option<Tagged> {
+/// Responds to a node that has proved less than clients must.
+pub(crate) async fn respond_to_distrusted(console: Console, question: Tagged) -> Option<Tagged> {
     match is_public(question.tag()?) {
-        true => answer(console, question).await,
+        true => respond(console, question).await,
         false => Some(Tagged::new(1, &unprotected())),
     }
 }
 
-/// Answers another node. None refuses the question.
-pub(crate) async fn answer(console: Console, question: Tagged) -> Option<Tagged> {
+/// Responds to another node. None refuses the question.
+pub(crate) async fn respond(console: Console, question: Tagged) -> Option<Tagged> {
     let kind = question.tag()?;
     macro_rules! one_of {
         ($($question:ty),*) => {$(
             if kind == <$question>::KIND as u8 {
-                return answer_as::<$question>(&console, question).await;
+                return respond_as::<$question>(&console, question).await;
             }
         )*};
     }
@@ -179,9 +179,9 @@ pub(crate) async fn answer(console: Console, question: Tagged) -> Option<Tagged>
     None
 }
 
-async fn answer_as<Q: Question>(console: &Console, question: Tagged) -> Option<Tagged> {
-    let answer = question.message::<Q>()?.answer(console).await;
-    Some(answer.map_or_else(|error| Tagged::new(1, &error), |answer| Tagged::new(0, &answer)))
+async fn respond_as<Q: Question>(console: &Console, question: Tagged) -> Option<Tagged> {
+    let response = question.message::<Q>()?.respond(console).await;
+    Some(response.map_or_else(|error| Tagged::new(1, &error), |response| Tagged::new(0, &response)))
 }
 
 /// A tag u8, then a Protocol Buffers message. The tag of a request is its [`Kind`]. That of a response is 0, or 1 if

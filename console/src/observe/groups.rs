@@ -83,7 +83,7 @@ pub(crate) struct TopicLag {
     pub records: Option<i64>,
     #[prost(int64, optional, tag = 3)]
     pub age_ms: Option<i64>,
-    /// A partition has not answered.
+    /// A partition has not responded.
     #[prost(bool, tag = 4)]
     pub is_partial: bool,
     /// The offsets of the partitions without a commit. Whether they are lag depends on `auto.offset.reset`.
@@ -335,9 +335,9 @@ pub(crate) struct Details {
 
 impl Question for AboutGroup {
     const KIND: Kind = Kind::Group;
-    type Answer = Details;
+    type Response = Details;
 
-    async fn answer(self, console: &Console) -> Result<Details> {
+    async fn respond(self, console: &Console) -> Result<Details> {
         console.observed.lags.note_question();
         let (broker, id) = (&console.broker, self.id.clone());
         let home = home_of(&broker.image(), OFFSETS_TOPIC, &id);

@@ -23,7 +23,7 @@ use crate::cached::Cached;
 use crate::http::reply::Reply;
 use crate::Console;
 
-/// How often replicas are counted while nobody asks, so that a first answer has rates.
+/// How often replicas are counted while nobody asks, so that a first response has rates.
 const UNASKED_INTERVAL: Duration = Duration::from_secs(30);
 /// While nobody asks, each partition or offset that a round looks at lengthens the pause after it. This limits the
 /// share of time that rounds take on a large cluster.
@@ -45,7 +45,7 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    /// The next answer must show a change that was made through this node.
+    /// The next response must show a change that was made through this node.
     pub(crate) fn outdate(&self) {
         self.reports.outdate();
         self.survey.outdate();
@@ -87,7 +87,7 @@ fn until_stopped(console: &Console, task: impl Future<Output = ()> + 'static) {
     console.shard().spawn(running).detach();
 }
 
-/// Three decimals, which keep answers short.
+/// Three decimals, which keep responses short.
 pub(crate) fn rounded(number: f64) -> f64 {
     (number * 1e3).round() / 1e3
 }

@@ -15,7 +15,7 @@ use crate::Console;
 /// How long a page waits for ages that need the bucket, or many reads.
 pub(crate) const PAGE_PATIENCE: Duration = Duration::from_millis(500);
 
-/// The answers in the order of the questions, and why some are missing.
+/// The responses in the order of the questions, and why some are missing.
 pub(crate) type Found = (Vec<Option<Position>>, Vec<Error>);
 
 pub(crate) async fn at_leaders(console: &Console, asked: &[Asked]) -> Found {
@@ -42,13 +42,13 @@ pub(crate) async fn at(
 
 impl Question for AboutOffsets {
     const KIND: Kind = Kind::Offsets;
-    type Answer = Positions;
+    type Response = Positions;
 
     fn is_bulky(&self) -> bool {
         false
     }
 
-    async fn answer(self, console: &Console) -> Result<Positions> {
+    async fn respond(self, console: &Console) -> Result<Positions> {
         Ok(self.look_up(&console.broker).await)
     }
 }

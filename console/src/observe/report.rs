@@ -1,6 +1,6 @@
 //! What one node tells the others about itself. On shard 0.
 //!
-//! No ACL has been applied to a report: the node that answers a person filters it.
+//! No ACL has been applied to a report: the node that responds to a person filters it.
 
 use shards::coordinators::transactions::Transaction;
 use shards::Broker;
@@ -75,9 +75,9 @@ pub(crate) struct AboutNode {
 
 impl Question for AboutNode {
     const KIND: Kind = Kind::Node;
-    type Answer = Report;
+    type Response = Report;
 
-    async fn answer(self, console: &Console) -> Result<Report> {
+    async fn respond(self, console: &Console) -> Result<Report> {
         let (broker, traffic) = (&console.broker, &console.observed.traffic);
         let counted = replicas::counted(console).await;
         let (groups, group_notes) = groups::summaries(console).await;

@@ -88,8 +88,8 @@ impl Reports {
         let mut with_transactions = last.held().next().is_some();
         loop {
             let mut all = Reports::default();
-            for (node, answer) in nodes::ask_all(console, AboutNode { with_transactions }).await {
-                match answer {
+            for (node, response) in nodes::ask_all(console, AboutNode { with_transactions }).await {
+                match response {
                     Ok(report) => drop(all.by_node.insert(node, report)),
                     Err(error) => drop(all.failures.insert(node, error)),
                 }
@@ -221,15 +221,15 @@ async fn records_behind(console: &Console, node: NodeId, behind: &[Asked]) -> Op
     failures.is_empty().then(|| lags.sum())
 }
 
-/// Aborting a live transaction by hand would split it. So all coordinators must have answered, and
+/// Aborting a live transaction by hand would split it. So all coordinators must have responded, and
 /// the partition must still be held afterwards.
 async fn orphans(console: &Console, reports: &Reports) -> Vec<Held> {
     let (broker, image) = (&console.broker, console.broker.image());
-    let has_answered = |partition: &Partition| {
+    let has_responded = |partition: &Partition| {
         let report = nodes::leader(broker, partition.group).and_then(|it| reports.by_node.get(&it));
         report.is_some_and(|report| report.transactions.is_some())
     };
-    if !image.topic(TRANSACTIONS_TOPIC).iter().flat_map(|it| &it.partitions).all(has_answered) {
+    if !image.topic(TRANSACTIONS_TOPIC).iter().flat_map(|it| &it.partitions).all(has_responded) {
         return Vec::new();
     }
     let known = reports.transaction_ages();

@@ -67,10 +67,11 @@ pub(crate) async fn of_cluster(console: &Console) -> (Vec<Point>, Vec<String>) {
         (node, nodes::ask(console, node, AboutTraffic { after_ms }).await)
     };
     let (mut notes, mut complete_ms) = (Vec::new(), now_ms);
-    for (node, answer) in rt::join_all(Vec::from_iter(image.brokers().map(|it| ask(it.id)))).await {
-        match answer {
-            Ok(answer) => {
-                answer.points.into_iter().for_each(|point| recorded.add(node, point));
+    for (node, response) in rt::join_all(Vec::from_iter(image.brokers().map(|it| ask(it.id)))).await
+    {
+        match response {
+            Ok(response) => {
+                response.points.into_iter().for_each(|point| recorded.add(node, point));
                 complete_ms = complete_ms.min(recorded.last(node).map_or(now_ms, |it| it.time_ms));
             }
             Err(error) => notes.push(super::survey::missing(&error)),
@@ -189,13 +190,13 @@ pub(crate) struct Points {
 
 impl Question for AboutTraffic {
     const KIND: Kind = Kind::Traffic;
-    type Answer = Points;
+    type Response = Points;
 
     fn is_bulky(&self) -> bool {
         false
     }
 
-    async fn answer(self, console: &Console) -> Result<Points> {
+    async fn respond(self, console: &Console) -> Result<Points> {
         let all = console.observed.traffic.points.borrow();
         let own = all.get(&console.broker.node_id()).into_iter().flatten();
         Ok(Points { points: own.filter(|it| it.time_ms > self.after_ms).copied().collect() })

@@ -136,7 +136,7 @@ impl<E: ClusterError> Session<E> {
     ) -> Result<(), E> {
         let (mut connection, version) =
             self.negotiate(broker, R::API, versions, RESPONSE_LIMIT).await?;
-        let sent = connection.client.send_unanswered(request, version).await;
+        let sent = connection.client.send_without_response(request, version).await;
         sent.map_err(|error| Error::Connection { address: connection.address.clone(), error })?;
         self.connections.borrow_mut().insert(broker, connection);
         Ok(())

@@ -1,4 +1,4 @@
-//! Prints the records of a Fetch answer as lines.
+//! Prints the records of a Fetch response as lines.
 //!
 //! It fetches nothing, and knows neither brokers nor the command line.
 

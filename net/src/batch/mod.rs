@@ -304,7 +304,7 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// The error code in the Produce answer.
+    /// The error code in the Produce response.
     pub fn code(&self) -> ErrorCode {
         match self {
             BatchError::UnknownMagic(_)
@@ -327,7 +327,7 @@ impl BatchError {
         }
     }
 
-    /// Whether Kafka checks this before it reads the log. The answer then has log start -1.
+    /// Whether Kafka checks this before it reads the log. The response then has log start -1.
     pub fn hides_log_start(&self) -> bool {
         !matches!(
             self,

@@ -9,7 +9,7 @@ use crate::header::HeaderError;
 use crate::limits::Charge;
 use crate::login::Login;
 use crate::pipeline::{Entry, State};
-use crate::service::Answer;
+use crate::service::Response;
 use crate::{api_versions, registry};
 
 impl Connection {
@@ -21,14 +21,14 @@ impl Connection {
         mut charge: Charge,
         login: Option<&mut Login>,
     ) -> Result<(), Ended> {
-        let (correlation_id, answer) = refusal(error, &frame, login)?;
+        let (correlation_id, response) = refusal(error, &frame, login)?;
         let size_bytes = frame.len();
-        charge.set(charge.bytes() + answer.len());
+        charge.set(charge.bytes() + response.len());
         self.turn(ApiKey::ApiVersions, size_bytes).await?;
         let Some(api) = registry::api(ApiKey::ApiVersions) else {
             return Err(Ended::BadBody);
         };
-        let state = State::Done(Box::new(Answer::Encoded(vec![answer])));
+        let state = State::Done(Box::new(Response::Encoded(vec![response])));
         let started = self.shard.now();
         let entry = Entry::new(api, 0, correlation_id, size_bytes, started, state, charge);
         self.pipeline.borrow_mut().started(entry);
@@ -36,7 +36,7 @@ impl Connection {
     }
 }
 
-/// The correlation id and the answer for a request that is not served, if it gets an answer.
+/// The correlation id and the response for a request that is not served, if it gets a response.
 fn refusal(
     error: HeaderError,
     frame: &[u8],
@@ -51,7 +51,7 @@ fn refusal(
             if login.as_ref().is_none_or(|it| it.is_authenticated()) =>
         {
             login.map_or(Ok(()), Login::check_session).map_err(Ended::Stopped)?;
-            Ok((correlation_id, crate::refused::answer(frame).map_err(|_| Ended::BadBody)?))
+            Ok((correlation_id, crate::refused::response(frame).map_err(|_| Ended::BadBody)?))
         }
         error => Err(Ended::Header(error)),
     }

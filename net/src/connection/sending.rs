@@ -40,7 +40,7 @@ impl Connection {
             let held = self.network.memory.charge(bytes);
             let written = match sections.is_empty() || bytes < RELEASE_MIN_BYTES {
                 true => {
-                    let _of_state = has_state.then(|| self.network.answers.charge(bytes));
+                    let _of_state = has_state.then(|| self.network.responses.charge(bytes));
                     self.write(parts, Stall::Linger { held, _of_state }).await.map(drop)
                 }
                 false => {
@@ -141,7 +141,7 @@ impl Connection {
                 return written.map(|()| true);
             }
             stalled = if length(parts) < before { Duration::ZERO } else { stalled + look };
-            let is_short = network.memory.is_short() || network.answers.is_short();
+            let is_short = network.memory.is_short() || network.responses.is_short();
             match &stall {
                 _ if stalled >= network.limits.write_stall => return Err(self.give_up()),
                 Stall::Linger { held, .. } => match network.lingering.overdraw(held.bytes()) {

@@ -13,11 +13,11 @@ use percent_encoding::percent_decode_str;
 use security::Secret;
 use url::Url;
 
-use super::http_client::{ask, connect, Answer};
+use super::http_client::{ask, connect, Response};
 use crate::tls::{Transport, Trust};
 
 const REDIRECTS_MAX: usize = 5;
-/// The time and the bytes that a proxy has for its answer.
+/// The time and the bytes that a proxy has for its response.
 const TUNNEL_LIMIT: Duration = Duration::from_secs(2);
 const TUNNEL_MAX_BYTES: usize = 16 << 10;
 
@@ -67,7 +67,7 @@ async fn follow(shard: &rt::Shard, url: &str, proxy: Option<&Proxy>) -> io::Resu
         let location = head.headers.get(LOCATION).and_then(|it| it.to_str().ok());
         match location.filter(|_| head.status.is_redirection()) {
             Some(location) => uri = redirected(&uri, location)?,
-            None => return Answer { status: head.status.as_u16(), body }.success(),
+            None => return Response { status: head.status.as_u16(), body }.success(),
         }
     }
     Err(io::Error::other(format!("it redirects more than {REDIRECTS_MAX} times")))
@@ -123,13 +123,13 @@ async fn tunnel(shard: &rt::Shard, proxy: &Proxy, target: &str) -> io::Result<rt
     let login = login.map(|it| format!("Proxy-Authorization: {it}\r\n")).unwrap_or_default();
     let head = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{login}\r\n");
     stream.write_all(&mut vec![head.into()]).await?;
-    let mut answer = BytesMut::with_capacity(1024);
-    while !answer.windows(4).any(|end| end == b"\r\n\r\n") {
-        if answer.len() > TUNNEL_MAX_BYTES || stream.read_into(&mut answer).await? == 0 {
+    let mut response = BytesMut::with_capacity(1024);
+    while !response.windows(4).any(|end| end == b"\r\n\r\n") {
+        if response.len() > TUNNEL_MAX_BYTES || stream.read_into(&mut response).await? == 0 {
             return Err(io::Error::other("the proxy does not respond to HTTP"));
         }
     }
-    match String::from_utf8_lossy(&answer)
+    match String::from_utf8_lossy(&response)
         .split(' ')
         .nth(1)
         .and_then(|it| it.get(..3)?.parse().ok())

@@ -1,6 +1,6 @@
 //! Sends single HTTP requests to other servers, such as the interface of a cloud.
 //!
-//! Each request has a connection of its own. Limits the time and the length of the answer. Redirects are not
+//! Each request has a connection of its own. Limits the time and the length of the response. Redirects are not
 //! followed.
 
 use std::fmt;
@@ -16,17 +16,17 @@ use hyper::Uri;
 use crate::http::http_stream::HttpStream;
 use crate::tls::{Transport, Trust};
 
-const ANSWER_MAX_BYTES: usize = 16 << 20;
+const RESPONSE_MAX_BYTES: usize = 16 << 20;
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
-/// The answer of a server.
+/// The response of a server.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     pub body: Bytes,
 }
 
-impl Answer {
+impl Response {
     /// The body, or an error with its beginning unless the status is one of success.
     pub fn success(self) -> io::Result<Bytes> {
         match self.status {
@@ -36,7 +36,7 @@ impl Answer {
     }
 }
 
-impl fmt::Debug for Answer {
+impl fmt::Debug for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text: String = String::from_utf8_lossy(&self.body).chars().take(300).collect();
         write!(f, "status {}: {}", self.status, text.trim())
@@ -50,13 +50,13 @@ pub async fn send(
     request: hyper::Request<Bytes>,
     trust: Option<&Trust>,
     limit: Duration,
-) -> io::Result<Answer> {
-    let answered = shard.timeout(limit, exchange(shard, request, trust)).await;
-    answered.unwrap_or_else(|_| Err(io::Error::other(format!("no response within {limit:?}"))))
+) -> io::Result<Response> {
+    let result = shard.timeout(limit, exchange(shard, request, trust)).await;
+    result.unwrap_or_else(|_| Err(io::Error::other(format!("no response within {limit:?}"))))
 }
 
 /// Asks a server without TLS for a document.
-pub async fn get(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<Answer> {
+pub async fn get(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<Response> {
     let request = hyper::Request::get(url).body(Bytes::new()).map_err(io::Error::other)?;
     send(shard, request, None, limit).await
 }
@@ -65,10 +65,10 @@ async fn exchange(
     shard: &rt::Shard,
     request: hyper::Request<Bytes>,
     trust: Option<&Trust>,
-) -> io::Result<Answer> {
+) -> io::Result<Response> {
     let transport = connect(shard, request.uri(), trust).await?;
     let (head, body) = ask(transport, request).await?.into_parts();
-    Ok(Answer { status: head.status.as_u16(), body })
+    Ok(Response { status: head.status.as_u16(), body })
 }
 
 /// Sends a request over a connection that the caller has opened.
@@ -89,7 +89,7 @@ pub async fn ask(
     let asking = async {
         let response = sender.send_request(request.map(Full::new)).await;
         let (head, body) = response.map_err(io::Error::other)?.into_parts();
-        let body = Limited::new(body, ANSWER_MAX_BYTES).collect().await;
+        let body = Limited::new(body, RESPONSE_MAX_BYTES).collect().await;
         let body = body.map_err(io::Error::other)?.to_bytes();
         Ok(hyper::Response::from_parts(head, body))
     };
@@ -99,7 +99,7 @@ pub async fn ask(
         std::future::pending::<()>().await;
     };
     match rt::either(asking, connection).await {
-        rt::Either::Left(answer) => answer,
+        rt::Either::Left(reply) => reply,
         rt::Either::Right(()) => unreachable!("it waits for ever"),
     }
 }

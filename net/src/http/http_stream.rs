@@ -20,7 +20,7 @@ pub(crate) struct HttpStream {
     /// Bytes that were read from the stream and that hyper has not taken yet.
     unread: Bytes,
     reading: Option<LocalFuture<io::Result<Bytes>>>,
-    /// The write in progress. It is shared, because hyper may end before an answer is completely
+    /// The write in progress. It is shared, because hyper may end before a response is completely
     /// written.
     writing: Writing,
 }

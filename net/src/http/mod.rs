@@ -28,15 +28,15 @@ use crate::http::http_stream::HttpStream;
 use crate::http::site::{Body, BodyError, Page, Site, Visit};
 use crate::limits::{Charge, Network};
 use crate::listener::Listener;
-use crate::service::{HttpAnswer, HttpPort, HttpRequest, LocalFuture, Proofs, Service};
+use crate::service::{HttpPort, HttpRequest, HttpResponse, LocalFuture, Proofs, Service};
 use crate::stats::add;
 use crate::tls::Transport;
 
 /// Largest request head.
 const HEAD_MAX_BYTES: usize = 16 * 1024;
-/// How long a refused client has to read the answer and close the connection.
+/// How long a refused client has to read the response and close the connection.
 const REFUSAL_LINGER: Duration = Duration::from_millis(500);
-/// How often a late answer looks at its budget.
+/// How often a late response looks at its budget.
 const SHORTAGE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Serves HTTP/1.1 until the client closes the connection or is idle for too long, then shuts the
@@ -80,7 +80,7 @@ async fn serve_over(
     let io = HttpStream::new(transport.clone(), first);
     let writing = io.writing();
     let peer = stream.peer_addr();
-    let answering = service_fn(|request: hyper::Request<Incoming>| {
+    let responding = service_fn(|request: hyper::Request<Incoming>| {
         let (service, network) = (Rc::clone(&service), network.clone());
         let activity = Rc::clone(&activity);
         let proofs = proofs(&request, certified.clone(), port);
@@ -95,7 +95,7 @@ async fn serve_over(
             let wants_gzip = gzip::is_wanted(&request);
             let reads = request.method().is_safe();
             let mut response =
-                into_response(answer(request, (peer, proofs), service, &network, &activity).await);
+                into_response(respond(request, (peer, proofs), service, &network, &activity).await);
             if reads && response.status() == hyper::StatusCode::UNAUTHORIZED {
                 // Some clients send their password only after this challenge.
                 let challenge = HeaderValue::from_static("Basic realm=\"chronik\"");
@@ -109,7 +109,7 @@ async fn serve_over(
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .max_buf_size(HEAD_MAX_BYTES)
-        .serve_connection(io, answering);
+        .serve_connection(io, responding);
     let too_slow = async {
         rt::either(watch(shard, network, &activity), crowds_out(shard, network, &activity)).await;
     };
@@ -150,18 +150,18 @@ struct Activity {
     running: Cell<u64>,
     /// Whether a request was refused before all of it was read.
     refused: Cell<bool>,
-    /// Of the last answer.
+    /// Of the last response.
     charge: RefCell<Option<Charge>>,
     charged: rt::Notify,
 }
 
 impl Activity {
-    async fn during<T>(&self, answering: LocalFuture<T>) -> T {
+    async fn during<T>(&self, responding: LocalFuture<T>) -> T {
         self.running.set(self.running.get() + 1);
-        let answer = answering.await;
+        let response = responding.await;
         self.running.set(self.running.get() - 1);
         self.completed.set(self.completed.get() + 1);
-        answer
+        response
     }
 }
 
@@ -176,7 +176,7 @@ async fn watch(shard: &rt::Shard, network: &Network, activity: &Activity) {
     }
 }
 
-/// Ends when a long answer is late, and others lack its memory. Until then a slow client may go on.
+/// Ends when a long response is late, and others lack its memory. Until then a slow client may go on.
 async fn crowds_out(shard: &rt::Shard, network: &Network, activity: &Activity) {
     activity.charged.notified().await;
     shard.sleep(network.limits.stall_when_short).await;
@@ -185,21 +185,21 @@ async fn crowds_out(shard: &rt::Shard, network: &Network, activity: &Activity) {
     }
 }
 
-async fn answer(
+async fn respond(
     request: hyper::Request<Incoming>,
     (peer, proofs): (std::net::SocketAddr, Proofs),
     service: Rc<dyn Service>,
     network: &Network,
     activity: &Activity,
-) -> HttpAnswer {
+) -> HttpResponse {
     let (head, body) = request.into_parts();
     let body = match Body(body).read(network.limits.http_body_max_bytes).await {
         Ok(body) => body,
         Err(BodyError::TooLarge) => {
             activity.refused.set(true);
-            return HttpAnswer::text(413, "the body is too large\n");
+            return HttpResponse::text(413, "the body is too large\n");
         }
-        Err(BodyError::Broken) => return HttpAnswer::text(400, "the body could not be read\n"),
+        Err(BodyError::Broken) => return HttpResponse::text(400, "the body could not be read\n"),
     };
     let request = HttpRequest {
         method: head.method.as_str().to_owned(),
@@ -246,8 +246,8 @@ fn host(head: &Parts) -> Option<String> {
     Some(host.trim_matches(['[', ']']).to_owned())
 }
 
-fn into_response(answer: HttpAnswer) -> hyper::Response<Bytes> {
-    let HttpAnswer { status, content_type, body } = answer;
+fn into_response(reply: HttpResponse) -> hyper::Response<Bytes> {
+    let HttpResponse { status, content_type, body } = reply;
     let mut response = hyper::Response::new(body);
     *response.status_mut() =
         hyper::StatusCode::from_u16(status).unwrap_or(hyper::StatusCode::INTERNAL_SERVER_ERROR);

@@ -1,6 +1,6 @@
 //! HTTP for the console, which needs more than [`crate::HttpRequest`] has.
 //!
-//! A site sees all headers, sets those of its answer, and decides whether the body is read at all.
+//! A site sees all headers, sets those of its response, and decides whether the body is read at all.
 //! Everything here stays on the shard of the connection.
 
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use hyper::http::request::Parts;
 use crate::limits::Charge;
 use crate::service::LocalFuture;
 
-/// Answers one request.
+/// Responds to one request.
 pub type Site = Box<dyn FnOnce(Visit) -> LocalFuture<Page>>;
 
 /// A request whose body has not been read yet.
@@ -36,7 +36,7 @@ impl Visit {
 
 pub struct Page {
     pub response: hyper::Response<Bytes>,
-    /// For a long answer. The connection keeps it, and closes after the answer to free its buffers.
+    /// For a long response. The connection keeps it, and closes after the response to free its buffers.
     /// While the budget is used up, the client has [`crate::Limits::stall_when_short`] to read it.
     pub charge: Option<Charge>,
 }

@@ -75,15 +75,15 @@ impl Login {
                 Ok(Vec::new())
             }
             Step::FirstToken(Mechanism::Scram(hash)) => {
-                let (server, answer) =
+                let (server, response) =
                     ScramServer::begin(hash, token, &*users, &nonce(&self.shard))?;
                 self.claimed = shortened(&server.user);
                 self.step = Step::Proof(Box::new(server));
-                Ok(answer.into())
+                Ok(response.into())
             }
             Step::Proof(server) => {
                 let name = server.user.clone();
-                let (account, answer) =
+                let (account, response) =
                     self.within_limit(&name, None, async || server.finish(token, &*users)).await?;
                 let stored = match account.token_left {
                     Some(_) => Stored::Token { id: name },
@@ -91,15 +91,15 @@ impl Login {
                 };
                 self.accept(account.user, account.token_left, Some(stored))?;
                 self.context.has_delegation_token.set(account.token_left.is_some());
-                Ok(answer.into())
+                Ok(response.into())
             }
             Step::FirstToken(Mechanism::OauthBearer) => {
                 Ok(self.take_bearer_token(token).await?.into())
             }
             Step::Kerberos(exchange) => match exchange.take(token.to_vec()).await? {
-                Progress::Continue(exchange, answer) => {
+                Progress::Continue(exchange, response) => {
                     self.step = Step::Kerberos(exchange);
-                    Ok(answer)
+                    Ok(response)
                 }
                 Progress::User(user) => Ok(self.accept(user, None, None).map(|()| Vec::new())?),
             },

@@ -94,7 +94,7 @@ fn too_many_elements_are_refused_even_if_they_fit() {
     assert_eq!(check(groups, 0, &request(ELEMENTS_MAX + 1)), Err(Malformed));
 }
 
-/// Some answers repeat the name of a topic for each of its partitions.
+/// Some responses repeat the name of a topic for each of its partitions.
 #[test]
 fn a_long_name_with_many_parts_is_refused() {
     let elect = api(ApiKey::ElectLeaders);

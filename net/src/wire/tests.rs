@@ -66,22 +66,18 @@ fn fetch_partition() -> impl Strategy<Value = FetchPartition> {
         )
 }
 
-fn fetch_answer() -> impl Strategy<Value = FetchAnswer> {
+fn fetch_response_body() -> impl Strategy<Value = FetchResponseBody> {
     let topic =
         (text(), any::<u128>(), proptest::collection::vec(fetch_partition(), 0..3)).prop_map(
             |(name, id, partitions)| FetchTopic { name, id: Uuid::from_u128(id), partitions },
         );
     (any::<i32>(), code(), any::<i32>(), proptest::collection::vec(topic, 0..3), endpoints())
-        .prop_map(|(throttle_time_ms, error, session_id, topics, node_endpoints)| FetchAnswer {
-            throttle_time_ms,
-            error,
-            session_id,
-            topics,
-            node_endpoints,
+        .prop_map(|(throttle_time_ms, error, session_id, topics, node_endpoints)| {
+            FetchResponseBody { throttle_time_ms, error, session_id, topics, node_endpoints }
         })
 }
 
-fn produce_answer() -> impl Strategy<Value = ProduceAnswer> {
+fn produce_response_body() -> impl Strategy<Value = ProduceResponseBody> {
     let message = || proptest::option::of("[a-zä ]{0,20}");
     let refused = (any::<i32>(), message())
         .prop_map(|(batch_index, message)| RefusedRecord { batch_index, message });
@@ -108,7 +104,7 @@ fn produce_answer() -> impl Strategy<Value = ProduceAnswer> {
         |(name, id, partitions)| ProduceTopic { name, id: Uuid::from_u128(id), partitions },
     );
     (proptest::collection::vec(topic, 0..3), any::<i32>(), endpoints()).prop_map(
-        |(topics, throttle_time_ms, node_endpoints)| ProduceAnswer {
+        |(topics, throttle_time_ms, node_endpoints)| ProduceResponseBody {
             topics,
             throttle_time_ms,
             node_endpoints,
@@ -124,8 +120,8 @@ fn fetch_endpoint(endpoint: &NodeEndpoint) -> fr::NodeEndpoint {
         .with_rack(endpoint.rack.clone())
 }
 
-fn codec_fetch(answer: &FetchAnswer, version: i16) -> FetchResponse {
-    let topics = answer.topics.iter().map(|topic| {
+fn codec_fetch(reply: &FetchResponseBody, version: i16) -> FetchResponse {
+    let topics = reply.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|p| {
             let aborted = p.aborted_transactions.as_ref().map(|aborted| {
                 let one = |a: &AbortedTransaction| {
@@ -162,20 +158,20 @@ fn codec_fetch(answer: &FetchAnswer, version: i16) -> FetchResponse {
             .with_partitions(partitions.collect())
     });
     let mut response = FetchResponse::default()
-        .with_throttle_time_ms(answer.throttle_time_ms)
+        .with_throttle_time_ms(reply.throttle_time_ms)
         .with_responses(topics.collect());
     if version >= 7 {
-        response.error_code = answer.error.code();
-        response.session_id = answer.session_id;
+        response.error_code = reply.error.code();
+        response.session_id = reply.session_id;
     }
     if version >= 16 {
-        response.node_endpoints = answer.node_endpoints.iter().map(fetch_endpoint).collect();
+        response.node_endpoints = reply.node_endpoints.iter().map(fetch_endpoint).collect();
     }
     response
 }
 
-fn codec_produce(answer: &ProduceAnswer, version: i16) -> ProduceResponse {
-    let topics = answer.topics.iter().map(|topic| {
+fn codec_produce(reply: &ProduceResponseBody, version: i16) -> ProduceResponse {
+    let topics = reply.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|p| {
             let refused = p.record_errors.iter().map(|refused| {
                 pr::BatchIndexAndErrorMessage::default()
@@ -204,7 +200,7 @@ fn codec_produce(answer: &ProduceAnswer, version: i16) -> ProduceResponse {
             .with_partition_responses(partitions.collect())
     });
     let mut response = ProduceResponse::default()
-        .with_throttle_time_ms(answer.throttle_time_ms)
+        .with_throttle_time_ms(reply.throttle_time_ms)
         .with_responses(topics.collect());
     if version >= 10 {
         let endpoint = |e: &NodeEndpoint| {
@@ -214,7 +210,7 @@ fn codec_produce(answer: &ProduceAnswer, version: i16) -> ProduceResponse {
                 .with_port(e.port)
                 .with_rack(e.rack.clone())
         };
-        response.node_endpoints = answer.node_endpoints.iter().map(endpoint).collect();
+        response.node_endpoints = reply.node_endpoints.iter().map(endpoint).collect();
     }
     response
 }
@@ -228,21 +224,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn fetch_answers_are_equal_to_those_of_the_codec(answer in fetch_answer()) {
+    fn fetch_responses_are_equal_to_those_of_the_codec(response in fetch_response_body()) {
         for version in versions(ApiKey::Fetch) {
             let mut theirs = BytesMut::new();
-            codec_fetch(&answer, version).encode(&mut theirs, version).expect("encodes");
-            prop_assert_eq!(&joined(encode_fetch(answer.clone(), version)), &theirs, "{}", version);
+            codec_fetch(&response, version).encode(&mut theirs, version).expect("encodes");
+            prop_assert_eq!(&joined(encode_fetch(response.clone(), version)), &theirs, "{}", version);
             FetchResponse::decode(&mut theirs.freeze(), version).expect("decodes");
         }
     }
 
     #[test]
-    fn produce_answers_are_equal_to_those_of_the_codec(answer in produce_answer()) {
+    fn produce_responses_are_equal_to_those_of_the_codec(response in produce_response_body()) {
         for version in versions(ApiKey::Produce) {
             let mut theirs = BytesMut::new();
-            codec_produce(&answer, version).encode(&mut theirs, version).expect("encodes");
-            prop_assert_eq!(&joined(encode_produce(&answer, version)), &theirs, "{}", version);
+            codec_produce(&response, version).encode(&mut theirs, version).expect("encodes");
+            prop_assert_eq!(&joined(encode_produce(&response, version)), &theirs, "{}", version);
         }
     }
 }
@@ -254,7 +250,7 @@ fn large_records_are_not_copied_and_empty_ones_are_not_null() {
     let mut partition = FetchPartition::refused(0, ErrorCode::None);
     partition.records = vec![records.slice(..60_000), records.slice(60_000..)];
     let empty = FetchPartition::refused(1, ErrorCode::OffsetOutOfRange);
-    let answer = FetchAnswer {
+    let response = FetchResponseBody {
         throttle_time_ms: 0,
         error: ErrorCode::None,
         session_id: 0,
@@ -265,7 +261,7 @@ fn large_records_are_not_copied_and_empty_ones_are_not_null() {
         }],
         node_endpoints: Vec::new(),
     };
-    let parts = encode_fetch(answer, 12);
+    let parts = encode_fetch(response, 12);
     assert_eq!(parts.len(), 4);
     assert_eq!(parts[1].as_ptr(), address);
     let decoded = FetchResponse::decode(&mut joined(parts), 12).expect("decodes");

@@ -1,7 +1,7 @@
 //! Writes `docs/reference/kafka-apis.md`: the registry for users, with notes on each API.
 //!
-//! Owns the notes: why an API is absent, and where answers differ from Kafka's on purpose.
-//! `tests/differential` compares answers with a running Kafka field by field, and lists every
+//! Owns the notes: why an API is absent, and where responses differ from Kafka's on purpose.
+//! `tests/differential` compares responses with a running Kafka field by field, and lists every
 //! accepted difference. Tests only.
 
 use std::fmt::Write;

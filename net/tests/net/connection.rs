@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Decodable;
 
 #[test]
-fn requests_are_answered_in_every_version() {
+fn requests_get_responses_in_every_version() {
     serve(Limits::default(), |server| async move {
         let mut client = server.client().await;
         for version in 0..=13 {
@@ -28,8 +28,8 @@ fn requests_are_answered_in_every_version() {
                 request.client_software_name = text("test");
                 request.client_software_version = text("1.0");
             }
-            let answer = client.call(&request, version).await.expect("versions");
-            assert!(answer.api_keys.len() > 40);
+            let response = client.call(&request, version).await.expect("versions");
+            assert!(response.api_keys.len() > 40);
         }
         let software = server.recorder.software.borrow().clone().expect("known");
         assert_eq!((software.name.as_str(), software.version.as_str()), ("test", "1.0"));
@@ -50,7 +50,7 @@ fn requests_are_answered_in_every_version() {
 }
 
 #[test]
-fn answers_are_sent_in_order_even_if_later_ones_are_ready_first() {
+fn responses_are_sent_in_order_even_if_later_ones_are_ready_first() {
     serve(Limits::default(), |server| async move {
         let mut client = server.client().await;
         for wait_ms in [50, 0, 20] {
@@ -67,7 +67,7 @@ fn answers_are_sent_in_order_even_if_later_ones_are_ready_first() {
 }
 
 #[test]
-fn a_request_waits_for_the_answer_of_the_previous_one() {
+fn a_request_waits_for_the_response_of_the_previous_one() {
     serve(Limits::default(), |server| async move {
         let mut client = server.client().await;
         client.send(&fetch(100), 12).await.expect("sends");
@@ -122,24 +122,24 @@ fn the_entries_of_produces_count_towards_the_bytes_in_flight() {
 }
 
 #[test]
-fn acks_0_gets_no_answer_and_a_failed_one_closes() {
+fn acks_0_gets_no_response_and_a_failed_one_closes() {
     serve(Limits::default(), |server| async move {
         let mut client = server.client().await;
-        client.send_unanswered(&produce(0, 0), 9).await.expect("sends");
-        client.send_unanswered(&produce(0, 5), 9).await.expect("sends");
+        client.send_without_response(&produce(0, 0), 9).await.expect("sends");
+        client.send_without_response(&produce(0, 5), 9).await.expect("sends");
         client.call(&metadata(), 9).await.expect("the next answer belongs to this request");
         client.send(&produce(1, 5), 9).await.expect("sends");
         let mut failing = produce(0, 10);
         failing.transactional_id = Some(TransactionalId(text("fail")));
-        client.send_unanswered(&failing, 9).await.expect("sends");
+        client.send_without_response(&failing, 9).await.expect("sends");
         client.receive::<ProduceRequest>(9).await.expect("earlier answers are still sent");
         expect_closed(&mut client).await;
     });
 }
 
-/// kafka-semantics.md section 1: each of these frames closes the connection without an answer.
+/// kafka-semantics.md section 1: each of these frames closes the connection without a response.
 #[test]
-fn bad_frames_close_without_an_answer() {
+fn bad_frames_close_without_a_response() {
     let length = |length: i32| Bytes::copy_from_slice(&length.to_be_bytes());
     let cases: Vec<(&str, Bytes)> = vec![
         ("length 0", length(0)),
@@ -213,15 +213,15 @@ fn incomplete_frames_and_closed_connections_release_their_memory() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
+fn an_unknown_version_of_api_versions_gets_a_response_in_version_0() {
     serve(Limits::default(), |server| async move {
         let mut client = server.client().await;
         client.send_bytes(frame(18, 77, &[1, 2, 3])).await.expect("sends");
-        let mut answer = client.receive_frame().await.expect("an answer");
-        assert_eq!(answer.split_to(4), &1i32.to_be_bytes()[..]);
-        let body = ApiVersionsResponse::decode(&mut answer, 0).expect("decodes");
+        let mut response = client.receive_frame().await.expect("an answer");
+        assert_eq!(response.split_to(4), &1i32.to_be_bytes()[..]);
+        let body = ApiVersionsResponse::decode(&mut response, 0).expect("decodes");
         assert_eq!((body.error_code, body.api_keys.len()), (35, 1));
-        assert!(answer.is_empty());
+        assert!(response.is_empty());
         client.call(&metadata(), 9).await.expect("the connection is still open");
     });
 }
@@ -255,7 +255,7 @@ fn after_a_hang_up_a_fetch_is_dropped_and_other_requests_run_to_their_end() {
         // The requests after the Fetch must still take effect.
         let mut client = server.client().await;
         client.send(&fetch(1_000_000), 12).await.expect("sends");
-        client.send_unanswered(&produce(0, 50), 9).await.expect("sends");
+        client.send_without_response(&produce(0, 50), 9).await.expect("sends");
         server.sleep_ms(100).await;
         drop(client);
         server.sleep_ms(500).await;
@@ -376,10 +376,10 @@ async fn http(server: &crate::common::Server, request: &[u8], until_close: bool)
     let stream = server.shard.connect(server.address).await.expect("connects");
     let mut parts = vec![Bytes::copy_from_slice(request)];
     stream.write_all(&mut parts).await.expect("sends");
-    let mut answer = BytesMut::new();
+    let mut response = BytesMut::new();
     loop {
-        let read = stream.read_into(&mut answer).await.unwrap_or(0);
-        let text = String::from_utf8_lossy(&answer);
+        let read = stream.read_into(&mut response).await.unwrap_or(0);
+        let text = String::from_utf8_lossy(&response);
         if read == 0 || (!until_close && text.contains("\r\n\r\n")) {
             return text.into_owned();
         }
@@ -390,16 +390,16 @@ async fn http(server: &crate::common::Server, request: &[u8], until_close: bool)
 fn http_on_the_kafka_port() {
     serve(Limits::default(), |server| async move {
         let get = b"GET /metrics?a=b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-        let answer = http(&server, get, true).await;
-        assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-        assert!(answer.ends_with("\r\n\r\nGET /metrics a=b 0"), "{answer}");
+        let response = http(&server, get, true).await;
+        assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+        assert!(response.ends_with("\r\n\r\nGET /metrics a=b 0"), "{response}");
         let post = b"POST /x HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\
             Connection: close\r\n\r\nhello";
-        let answer = http(&server, post, true).await;
-        assert!(answer.ends_with("POST /x  5"), "{answer}");
+        let response = http(&server, post, true).await;
+        assert!(response.ends_with("POST /x  5"), "{response}");
         let head = b"HEAD /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-        let answer = http(&server, head, true).await;
-        assert!(answer.ends_with("\r\n\r\n") && answer.contains("200 OK"), "{answer}");
+        let response = http(&server, head, true).await;
+        assert!(response.ends_with("\r\n\r\n") && response.contains("200 OK"), "{response}");
         assert_eq!(server.network.stats.http_requests.get(), 3);
         assert_eq!(server.network.stats.connections_open.get(), 0);
     });
@@ -428,8 +428,8 @@ fn bad_http_is_refused() {
 fn http_on_the_kafka_port_can_be_disabled() {
     let limits = Limits { http_sniffing: false, ..Limits::default() };
     serve(limits, |server| async move {
-        let answer = http(&server, b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", true).await;
-        assert_eq!(answer, "", "\"GET \" is a frame of 1.2 GB");
+        let response = http(&server, b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", true).await;
+        assert_eq!(response, "", "\"GET \" is a frame of 1.2 GB");
     });
 }
 
@@ -469,7 +469,7 @@ fn large_produce(wait_ms: i32) -> ProduceRequest {
 }
 
 /// If the shard's budget is used up, large frames are handled one at a time, each from its first
-/// byte to its answer. Small ones are not affected.
+/// byte to its response. Small ones are not affected.
 #[test]
 fn a_full_memory_budget_stops_reading() {
     serve(Limits::default(), |server| async move {
@@ -574,8 +574,8 @@ fn connections_work_on_io_uring() {
         client.send_bytes(frame(9999, 0, &[])).await.expect("sends");
         expect_closed(&mut client).await;
         let get = b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-        let answer = http(&server, get, true).await;
-        assert!(answer.ends_with("\r\n\r\nGET /metrics  0"), "{answer}");
+        let response = http(&server, get, true).await;
+        assert!(response.ends_with("\r\n\r\nGET /metrics  0"), "{response}");
         server.eventually(|server| server.network.stats.connections_open.get() == 0).await;
         assert_eq!(server.network.memory.used_bytes(), 0);
     });

@@ -1,6 +1,6 @@
 //! One fetching connection of `loadgen`: reads its partitions from where it was told to, without a group.
 //!
-//! Answers are read where they lie in the buffer. Where the producers of the same load wrote the
+//! Responses are read where they lie in the buffer. Where the producers of the same load wrote the
 //! records, each tells when it was due, and the time until here is the end-to-end latency.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -155,7 +155,7 @@ impl<'a> Consumer<'a> {
             records: 0,
             bytes: 0,
         };
-        arrival.answer(response, &mut self.positions)?;
+        arrival.read_response(response, &mut self.positions)?;
         let (records, bytes) = (arrival.records, arrival.bytes);
         self.consumed.fetches += 1;
         self.consumed.records_total += records;
@@ -222,7 +222,7 @@ impl Client for Consumer<'_> {
     }
 }
 
-/// An answer while it is read.
+/// A response while it is read.
 struct Arrival<'a> {
     now_ns: u64,
     /// Records carry the time they were due; those due from then on are counted.
@@ -233,7 +233,7 @@ struct Arrival<'a> {
 }
 
 impl Arrival<'_> {
-    fn answer(&mut self, frame: &[u8], positions: &mut [Position]) -> Result<(), PerfError> {
+    fn read_response(&mut self, frame: &[u8], positions: &mut [Position]) -> Result<(), PerfError> {
         let mut reader = Reader::new(frame);
         let reader = &mut reader;
         reader.i32().map_err(|_| MALFORMED)?;
@@ -300,7 +300,7 @@ pub(crate) fn count(reader: &mut Reader<'_>) -> Result<usize, PerfError> {
     Ok(reader.length(LengthWidth::Compact).map_err(|_| MALFORMED)?.unwrap_or_default())
 }
 
-/// Number, error code and records of one partition of an answer.
+/// Number, error code and records of one partition of a response.
 pub(crate) fn partition<'a>(reader: &mut Reader<'a>) -> Result<(i32, i16, &'a [u8]), Malformed> {
     let (index, code) = (reader.i32()?, reader.i16()?);
     reader.skip(3 * 8)?; // high watermark, last stable offset, log start

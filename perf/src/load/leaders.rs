@@ -34,13 +34,13 @@ impl Leaders {
         partitions: usize,
     ) -> Result<Leaders, PerfError> {
         let request = requests::metadata(topics).with_allow_auto_topic_creation(false);
-        let answer = connection.call(&request, METADATA_VERSION)?;
+        let response = connection.call(&request, METADATA_VERSION)?;
         let address = |host: &str, port: i32| format!("{host}:{port}");
         let brokers =
-            answer.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
+            response.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
         let unknown = Partition { leader: None, in_sync: Vec::new(), all_in_sync: false };
         let mut found = vec![unknown; topics.len() * partitions];
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let name = topic.name.as_ref().map(|name| name.0.as_str());
             let nth = topics.iter().position(|asked| Some(asked.as_str()) == name);
             let nth = nth.ok_or(PerfError::Malformed("Metadata"))?;

@@ -32,7 +32,7 @@ pub struct Options {
     pub record_bytes: usize,
     pub batch_bytes: usize,
     pub linger: Duration,
-    /// Requests without an answer on one connection.
+    /// Requests without a response on one connection.
     pub in_flight: usize,
     /// -1 (all), 0 or 1.
     pub acks: i16,

@@ -22,7 +22,7 @@ use crate::single::now_ms;
 
 /// Kafka's `max.request.size`.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// The longest that the last answers may take.
+/// The longest that the last responses may take.
 const DRAIN_LIMIT: Duration = Duration::from_secs(180);
 
 /// How long after the end records may be sent that were due before it.
@@ -52,7 +52,7 @@ pub(crate) struct Produced {
     /// Records due in time and never sent: the rate was too high.
     pub unsent: u64,
     pub refused: BTreeMap<ErrorCode, u64>,
-    pub last_answer_ns: u64,
+    pub last_response_ns: u64,
 }
 
 impl Produced {
@@ -64,7 +64,7 @@ impl Produced {
             requests: 0,
             unsent: 0,
             refused: BTreeMap::new(),
-            last_answer_ns: 0,
+            last_response_ns: 0,
         }
     }
 
@@ -77,10 +77,10 @@ impl Produced {
         for (code, count) in &other.refused {
             *self.refused.entry(*code).or_default() += count;
         }
-        self.last_answer_ns = self.last_answer_ns.max(other.last_answer_ns);
+        self.last_response_ns = self.last_response_ns.max(other.last_response_ns);
     }
 
-    /// Counts an answer to a request.
+    /// Counts a response to a request.
     fn count(
         &mut self,
         sent: Sent,
@@ -90,7 +90,7 @@ impl Produced {
         now_ns: u64,
     ) {
         self.requests += 1;
-        self.last_answer_ns = now_ns;
+        self.last_response_ns = now_ns;
         if code != ErrorCode::None {
             *self.refused.entry(code).or_default() += sent.count;
             return;

@@ -102,7 +102,7 @@ impl Report {
             flow(
                 (produced.records, produced.records_total, produced.requests),
                 bytes,
-                seconds(if options.records.is_some() { produced.last_answer_ns } else { end_ns }),
+                seconds(if options.records.is_some() { produced.last_response_ns } else { end_ns }),
                 &produced.latency_us,
             )
         });

@@ -141,12 +141,12 @@ fn when_ready<T>(mut ask: impl FnMut() -> Result<T, PerfError>) -> Result<T, Per
             {
                 thread::sleep(ASK_AGAIN);
             }
-            answered => return answered,
+            result => return result,
         }
     }
 }
 
-/// Whether a broker answers so that will lead, or give producer ids, in a moment.
+/// Whether a broker responds so that will lead, or give producer ids, in a moment.
 fn is_on_its_way(code: ErrorCode) -> bool {
     use ErrorCode::*;
     let leads_soon = matches!(code, LeaderNotAvailable | NotLeaderOrFollower);
@@ -160,9 +160,9 @@ fn offsets_now(
     end: End,
 ) -> Result<Vec<i64>, PerfError> {
     let request = requests::list_offsets(topic, partitions, end as i64);
-    let answer = connection.call(&request, LIST_OFFSETS_VERSION)?;
+    let response = connection.call(&request, LIST_OFFSETS_VERSION)?;
     let mut found = vec![0; partitions.len()];
-    for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
         let what = format_args!("offsets of {topic}-{}", partition.partition_index);
         accepted(what, partition.error_code)?;
         let place = partitions.iter().position(|index| *index == partition.partition_index);
@@ -175,9 +175,9 @@ fn offsets_now(
 pub(crate) fn producer_id(connection: &mut Connection) -> Result<(i64, i16), PerfError> {
     let request = requests::init_producer(None, 60_000);
     when_ready(|| {
-        let answer = connection.call(&request, INIT_PRODUCER_ID_VERSION)?;
-        accepted("a producer id", answer.error_code)?;
-        Ok((answer.producer_id.0, answer.producer_epoch))
+        let response = connection.call(&request, INIT_PRODUCER_ID_VERSION)?;
+        accepted("a producer id", response.error_code)?;
+        Ok((response.producer_id.0, response.producer_epoch))
     })
 }
 
@@ -201,8 +201,8 @@ mod tests {
     use super::*;
     use crate::frames::Frames;
 
-    /// Answers one ListOffsets per code, then the end of the connection.
-    fn answer(listener: TcpListener, codes: &[ErrorCode]) {
+    /// Responds to one ListOffsets per code, then the end of the connection.
+    fn respond(listener: TcpListener, codes: &[ErrorCode]) {
         let (mut stream, _) = listener.accept().expect("a client");
         let mut frames = Frames::new(stream.try_clone().expect("a second handle"));
         for code in codes {
@@ -219,8 +219,8 @@ mod tests {
             let mut body = BytesMut::new();
             let header = ResponseHeader::default().with_correlation_id(id);
             header.encode(&mut body, version).expect("a header");
-            let answer = ListOffsetsResponse::default().with_topics(vec![topic]);
-            answer.encode(&mut body, LIST_OFFSETS_VERSION).expect("an answer");
+            let response = ListOffsetsResponse::default().with_topics(vec![topic]);
+            response.encode(&mut body, LIST_OFFSETS_VERSION).expect("an answer");
             let mut out = BytesMut::new();
             out.put_u32(body.len() as u32);
             out.extend_from_slice(&body);
@@ -231,7 +231,7 @@ mod tests {
     fn offsets_after(codes: &'static [ErrorCode]) -> Result<Vec<i64>, PerfError> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("its address").to_string();
-        let broker = thread::spawn(move || answer(listener, codes));
+        let broker = thread::spawn(move || respond(listener, codes));
         let mut connection = Connection::open(&address).expect("a connection");
         let found = offsets(&mut connection, "t", 1, End::Latest);
         broker.join().expect("the broker does not panic");

@@ -1,15 +1,15 @@
 //! The null broker: the part of a Kafka broker that a producer can see, with nothing behind it.
 //!
 //! One blocking thread per connection; a frame is read into a buffer that is used again and again,
-//! and a Produce is parsed only as far as its answer needs (topics and partitions), so that what is
+//! and a Produce is parsed only as far as its response needs (topics and partitions), so that what is
 //! left is the cost of the sockets. It checks no checksum, remembers no record and serves no
-//! consumer: a fetch is always empty. It can answer late, as a broker does that waits for a disk:
+//! consumer: a fetch is always empty. It can respond late, as a broker does that waits for a disk:
 //! what a client reaches then is its ceiling at that latency. Or it can make each Produce durable
 //! first: what any broker pays that keeps its word on this disk, and nothing else.
 
-mod answers;
 pub(crate) mod durable;
 mod produce;
+mod responses;
 mod second_write;
 
 use std::collections::BTreeMap;
@@ -29,10 +29,10 @@ use self::durable::Log;
 use self::second_write::SecondWrite;
 use crate::frames::Frames;
 
-/// When a request is answered.
+/// When a request gets a response.
 #[derive(Debug, Clone)]
 pub enum When {
-    /// So long after it was read; requests do not wait for the answers before them.
+    /// So long after it was read; requests do not wait for the responses before them.
     After(Duration),
     /// A Produce when its bytes are durable in a file in this directory.
     Durable { directory: PathBuf, writes_twice: bool },
@@ -79,7 +79,7 @@ pub fn serve(listener: TcpListener, default_partitions: i32, when: &When) -> io:
                         writes_twice.then(|| SecondWrite::start(&path.with_extension("copy")));
                     let mut copy = copy.transpose()?;
                     let served = serve_durably(stream, &topics, port, (&mut log, &mut copy), open);
-                    // Creating a file would delay the first answers of the next load.
+                    // Creating a file would delay the first responses of the next load.
                     logs.lock().expect("no holder panics").extend(log);
                     copy.map(SecondWrite::finish).transpose().and(served)
                 }
@@ -99,16 +99,16 @@ fn serve_connection(
     delay: Duration,
 ) -> io::Result<()> {
     let mut frames = Frames::new(stream.try_clone()?);
-    let mut answers = Answers::new(stream, delay);
+    let mut responses = Responder::new(stream, delay);
     let mut out = BytesMut::new();
     while let Some(frame) = frames.read()? {
-        answer(frame, topics, port, &mut out)?;
-        answers.send(&mut out)?;
+        respond(frame, topics, port, &mut out)?;
+        responses.send(&mut out)?;
     }
     Ok(())
 }
 
-/// What has arrived is made durable together, then answered.
+/// What has arrived is made durable together, then acknowledged.
 fn serve_durably(
     mut stream: TcpStream,
     topics: &Topics,
@@ -119,7 +119,7 @@ fn serve_durably(
     let mut frames = Frames::new(stream.try_clone()?);
     let mut out = BytesMut::new();
     while let Some(frame) = frames.read()? {
-        if answer(frame, topics, port, &mut out)? == ApiKey::Produce {
+        if respond(frame, topics, port, &mut out)? == ApiKey::Produce {
             let log = match &mut *log {
                 Some(log) => log,
                 none => none.insert(open()?),
@@ -137,16 +137,16 @@ fn serve_durably(
     Ok(())
 }
 
-/// The answers of one connection on their way.
-enum Answers {
+/// The responses of one connection on their way.
+enum Responder {
     AtOnce(TcpStream),
     Late { delay: Duration, queue: Sender<(Instant, BytesMut)> },
 }
 
-impl Answers {
-    fn new(stream: TcpStream, delay: Duration) -> Answers {
+impl Responder {
+    fn new(stream: TcpStream, delay: Duration) -> Responder {
         if delay.is_zero() {
-            return Answers::AtOnce(stream);
+            return Responder::AtOnce(stream);
         }
         let (queue, due) = mpsc::channel();
         thread::spawn(move || {
@@ -154,38 +154,41 @@ impl Answers {
                 eprintln!("null-broker: {error}");
             }
         });
-        Answers::Late { delay, queue }
+        Responder::Late { delay, queue }
     }
 
     /// Takes what is in the buffer.
     fn send(&mut self, out: &mut BytesMut) -> io::Result<()> {
         match self {
-            Answers::AtOnce(stream) => {
+            Responder::AtOnce(stream) => {
                 stream.write_all(out)?;
                 out.clear();
                 Ok(())
             }
-            Answers::Late { delay, queue } => queue
+            Responder::Late { delay, queue } => queue
                 .send((Instant::now() + *delay, out.split()))
                 .map_err(|_| io::ErrorKind::BrokenPipe.into()),
         }
     }
 }
 
-fn send_when_due(mut stream: TcpStream, answers: &Receiver<(Instant, BytesMut)>) -> io::Result<()> {
-    for (due, answer) in answers {
+fn send_when_due(
+    mut stream: TcpStream,
+    responses: &Receiver<(Instant, BytesMut)>,
+) -> io::Result<()> {
+    for (due, response) in responses {
         thread::sleep(due.saturating_duration_since(Instant::now()));
-        stream.write_all(&answer)?;
+        stream.write_all(&response)?;
     }
     Ok(())
 }
 
-/// Appends the whole answer to a frame, nothing where none is due; tells what was asked.
-fn answer(frame: &[u8], topics: &Topics, port: u16, out: &mut BytesMut) -> io::Result<ApiKey> {
+/// Appends the whole response to a frame, nothing where none is due; tells what was asked.
+fn respond(frame: &[u8], topics: &Topics, port: u16, out: &mut BytesMut) -> io::Result<ApiKey> {
     let (api, version, correlation_id) = match header::peek(frame) {
         Ok(seen) => seen,
         Err(HeaderError::UnknownApiVersions { correlation_id, .. }) => {
-            answers::unknown_api_versions(correlation_id, out)?;
+            responses::unknown_api_versions(correlation_id, out)?;
             return Ok(ApiKey::ApiVersions);
         }
         Err(error) => return Err(invalid(error)),
@@ -194,14 +197,14 @@ fn answer(frame: &[u8], topics: &Topics, port: u16, out: &mut BytesMut) -> io::R
     out.extend_from_slice(&[0; 4]);
     header::encode_response_header(out, api, version, correlation_id);
     if api.key == ApiKey::Produce {
-        if !produce::answer(frame, version, out).map_err(invalid)? {
+        if !produce::respond(frame, version, out).map_err(invalid)? {
             out.truncate(start);
             return Ok(api.key);
         }
     } else {
         let mut body = Bytes::copy_from_slice(frame);
         header::decode_request_header(&mut body).map_err(invalid)?;
-        answers::encode(api.key, version, body, topics, port, out)?;
+        responses::encode(api.key, version, body, topics, port, out)?;
     }
     let length = (out.len() - start - 4) as i32;
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());

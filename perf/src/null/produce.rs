@@ -1,4 +1,4 @@
-//! A Produce request, read only as far as its answer needs.
+//! A Produce request, read only as far as its response needs.
 //!
 //! Topics and partition numbers come back, the records are skipped over. Base offsets are always 0:
 //! producers report them and do not judge them.
@@ -6,7 +6,7 @@
 use bytes::BytesMut;
 use net::header::PEEK_BYTES;
 use net::reader::{LengthWidth, Malformed, Reader};
-use net::wire::{encode_produce, ProduceAnswer, ProducePartition, ProduceTopic};
+use net::wire::{encode_produce, ProducePartition, ProduceResponseBody, ProduceTopic};
 use net::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
@@ -14,8 +14,8 @@ use uuid::Uuid;
 const FLEXIBLE_FROM: i16 = 9;
 const TOPIC_IDS_FROM: i16 = 13;
 
-/// Appends the body of the answer; false when the producer wants none (acks=0).
-pub(crate) fn answer(frame: &[u8], version: i16, out: &mut BytesMut) -> Result<bool, Malformed> {
+/// Appends the body of the response; false when the producer wants none (acks=0).
+pub(crate) fn respond(frame: &[u8], version: i16, out: &mut BytesMut) -> Result<bool, Malformed> {
     let flexible = version >= FLEXIBLE_FROM;
     let (text, count) = match flexible {
         true => (LengthWidth::Compact, LengthWidth::Compact),
@@ -48,8 +48,9 @@ pub(crate) fn answer(frame: &[u8], version: i16, out: &mut BytesMut) -> Result<b
     }
     skip_tags(&mut reader, flexible)?;
     if acks != 0 {
-        let answer = ProduceAnswer { topics, throttle_time_ms: 0, node_endpoints: Vec::new() };
-        for part in encode_produce(&answer, version) {
+        let response =
+            ProduceResponseBody { topics, throttle_time_ms: 0, node_endpoints: Vec::new() };
+        for part in encode_produce(&response, version) {
             out.extend_from_slice(&part);
         }
     }
@@ -103,7 +104,7 @@ mod tests {
     fn every_version_gets_the_partitions_it_sent() {
         for version in 3..=13 {
             let mut out = BytesMut::new();
-            assert_eq!(answer(&request(version, -1), version, &mut out), Ok(true));
+            assert_eq!(respond(&request(version, -1), version, &mut out), Ok(true));
             let mut out = out.freeze();
             let decoded = ProduceResponse::decode(&mut out, version).unwrap();
             assert!(out.is_empty(), "version {version}");
@@ -119,13 +120,13 @@ mod tests {
     }
 
     #[test]
-    fn acks_0_gets_no_answer_and_half_a_frame_none_either() {
+    fn acks_0_gets_no_response_and_half_a_frame_none_either() {
         let frame = request(12, 0);
         let mut out = BytesMut::new();
-        assert_eq!(answer(&frame, 12, &mut out), Ok(false));
+        assert_eq!(respond(&frame, 12, &mut out), Ok(false));
         assert!(out.is_empty());
         for length in 0..frame.len() {
-            assert_eq!(answer(&frame[..length], 12, &mut out), Err(Malformed));
+            assert_eq!(respond(&frame[..length], 12, &mut out), Err(Malformed));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads the Prometheus metrics of a running Chronik broker.
 //!
-//! The broker answers HTTP on its Kafka port. The other subjects have no metrics.
+//! The broker serves HTTP on its Kafka port. The other subjects have no metrics.
 
 use std::io::{Read, Write};
 
@@ -14,7 +14,7 @@ pub(crate) fn sum(broker: &str, prefix: &str) -> Result<f64, PerfError> {
     sum.ok_or(PerfError::Malformed("/metrics"))
 }
 
-/// The answer to a GET request, with its head.
+/// The response to a GET request, with its head.
 pub(crate) fn get(broker: &str, path: &str) -> Result<String, PerfError> {
     let mut stream = connect(broker)?;
     let mut text = String::new();

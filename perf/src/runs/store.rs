@@ -1,7 +1,7 @@
 //! Buckets for the rows of the backup: a directory, and a stand-in for S3 on the loopback interface.
 //!
 //! The stand-in keeps its objects in memory and checks no signatures. It knows only the requests that Chronik
-//! sends. It delays each answer by a fixed time, and does not limit the bandwidth.
+//! sends. It delays each response by a fixed time, and does not limit the bandwidth.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -69,7 +69,7 @@ impl Drop for Directory {
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Behaviour {
     pub delay: Duration,
-    /// Answers everything with 503.
+    /// Responds to everything with 503.
     pub is_down: bool,
     /// Stores remote segments and packs as empty objects, so that a full load does not fill the memory.
     pub forgets_records: bool,
@@ -182,7 +182,7 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
         thread::sleep(behaviour.delay);
         let (status, header, body) = match behaviour.is_down {
             true => (503, String::new(), Bytes::new()),
-            false => answer(&request, body, &mut lock(state).objects),
+            false => respond(&request, body, &mut lock(state).objects),
         };
         let head = format!(
             "HTTP/1.1 {status} -\r\nETag: \"0\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\
@@ -198,7 +198,7 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
 }
 
 /// The status, a further line of the head, and the body.
-fn answer(
+fn respond(
     request: &Request,
     body: Vec<u8>,
     objects: &mut BTreeMap<String, Bytes>,

@@ -34,7 +34,7 @@ const REST_LIMIT: Duration = Duration::from_secs(600);
 pub enum Subject {
     /// The client's own ceiling.
     Null,
-    /// The same, but that it writes each Produce once, durably, before it answers.
+    /// The same, but that it writes each Produce once, durably, before it responds.
     NullDurable,
     /// The same, and it writes as many bytes again in the background.
     NullTwice,
@@ -153,7 +153,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Starts a broker with an empty data directory, and waits until it answers.
+    /// Starts a broker with an empty data directory, and waits until it responds.
     pub(crate) fn start(
         subject: Subject,
         tools: &Tools,
@@ -250,13 +250,13 @@ impl Running {
         Ok(begin)
     }
 
-    /// Waits for an answer to ApiVersions.
+    /// Waits for a response to ApiVersions.
     pub(crate) fn wait_until_ready(&mut self) -> Result<(), PerfError> {
         let deadline = Instant::now() + READY_LIMIT;
         while Instant::now() < deadline {
-            let answer = Connection::open(&self.address())
+            let response = Connection::open(&self.address())
                 .and_then(|mut connection| connection.call(&ApiVersionsRequest::default(), 0));
-            if answer.is_ok() {
+            if response.is_ok() {
                 return Ok(());
             }
             if let Ok(Some(status)) = self.child.try_wait() {

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_does_not_answer_delays_the_others_for_a_limited_time() {
+    fn a_follower_that_does_not_respond_delays_the_others_for_a_limited_time() {
         check(|ration| {
             let sent = Backlog { sent_bytes: 3 * MIB, read_bytes: 3 * MIB, ..Backlog::default() };
             assert_eq!(ration(0, sent), Ration::Window(2 * MIB));

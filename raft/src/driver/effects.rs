@@ -1,4 +1,4 @@
-//! The effects of a turn: calls of machines, messages to other replicas, I/O to start, and answers.
+//! The effects of a turn: calls of machines, messages to other replicas, I/O to start, and responses.
 //!
 //! [`crate::Groups`] carries them out in order, after the turn that produced them, while the driver
 //! is not borrowed.
@@ -78,8 +78,8 @@ pub struct TakeOver {
     pub prepared: Prepared,
 }
 
-/// An answer to a waiting caller. Send answers after all calls of machines.
-pub enum Answer {
+/// A response to a waiting caller. Send responses after all calls of machines.
+pub enum Response {
     Read(Sender<Result<Index, ReadError>>, Result<Index, ReadError>),
     Transfer(Sender<Result<(), TransferError>>, Result<(), TransferError>),
 }
@@ -93,27 +93,27 @@ pub struct Effects {
     pub fetches: Vec<Fetch>,
     pub terms: Vec<TermsFetch>,
     pub take_overs: Vec<TakeOver>,
-    pub answers: Vec<Answer>,
+    pub responses: Vec<Response>,
 }
 
 impl Effects {
     pub fn is_empty(&self) -> bool {
-        let Effects { calls, messages, payloads, fetches, terms, take_overs, answers } = self;
+        let Effects { calls, messages, payloads, fetches, terms, take_overs, responses } = self;
         let nothing_is_read = payloads.is_empty() && fetches.is_empty() && terms.is_empty();
         nothing_is_read
             && take_overs.is_empty()
             && calls.is_empty()
             && messages.is_empty()
-            && answers.is_empty()
+            && responses.is_empty()
     }
 }
 
-impl Answer {
-    /// Sends the answer. It is dropped if the caller no longer waits.
+impl Response {
+    /// Sends the response. It is dropped if the caller no longer waits.
     pub fn give(self) {
         match self {
-            Answer::Read(asker, answer) => drop(asker.send(answer)),
-            Answer::Transfer(asker, answer) => drop(asker.send(answer)),
+            Response::Read(asker, response) => drop(asker.send(response)),
+            Response::Transfer(asker, response) => drop(asker.send(response)),
         }
     }
 }

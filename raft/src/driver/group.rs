@@ -461,7 +461,7 @@ impl Group {
             }
         }
         if self.is_read() {
-            self.answer_reads(turn.effects);
+            self.respond_to_reads(turn.effects);
             if self.begin_reads() {
                 self.drain(turn)?;
             }

@@ -186,7 +186,7 @@ impl GroupLog {
         self.archive.as_ref().is_some_and(|archive| before > archive.start().0)
     }
 
-    /// Whether a replica needs older terms. Answers once.
+    /// Whether a replica needs older terms. Reports it once.
     pub(crate) fn take_wants_terms(&self) -> bool {
         self.wants_terms.take() && self.lacks_terms()
     }

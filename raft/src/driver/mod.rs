@@ -39,7 +39,7 @@ use wal::{
 };
 
 pub use effects::{
-    Answer, Awaited, Call, Effects, Fetch, MachineRef, Outgoing, OutgoingPayload, TakeOver,
+    Awaited, Call, Effects, Fetch, MachineRef, Outgoing, OutgoingPayload, Response, TakeOver,
     TermsFetch,
 };
 pub use group::claims::Claim;
@@ -437,7 +437,7 @@ impl Driver {
     }
 
     /// Transfers the leadership to another replica, which is brought up to date first. The outcome
-    /// is sent with [`Effects::answers`].
+    /// is sent with [`Effects::responses`].
     pub fn transfer_leader(
         &mut self,
         group: GroupId,
@@ -462,22 +462,22 @@ impl Driver {
     }
 
     /// Asks for the index that a read must reflect. The machine has received all entries up to that
-    /// index when the answer comes: at once for a sole voter, otherwise with [`Effects::answers`].
+    /// index when the response comes: at once for a sole voter, otherwise with [`Effects::responses`].
     pub fn read_index(&mut self, group: GroupId) -> Receiver<Result<Index, ReadError>> {
         let (key, group) = match self.running(group) {
             Ok(found) => found,
             Err(is_fenced) => {
-                let (asker, answer) = rt::oneshot();
+                let (asker, response) = rt::oneshot();
                 let error = if is_fenced { ReadError::Fenced } else { ReadError::UnknownGroup };
                 let _ = asker.send(Err(error));
-                return answer;
+                return response;
             }
         };
-        let answer = group.read_index();
+        let response = group.read_index();
         if group.is_read() {
             self.wake(key);
         }
-        answer
+        response
     }
 
     /// Reports that a message to a replica was or will be lost. The leader then asks the replica
@@ -542,33 +542,33 @@ impl Driver {
         &mut self,
         owner: Owner,
         from: Index,
-        answer: Result<Vec<ArchivedEntry>, String>,
+        response: Result<Vec<ArchivedEntry>, String>,
     ) {
         self.fetching = self.fetching.saturating_sub(1);
-        let lengths = answer.iter().flatten().map(|entry| entry.payload.len() as u64);
+        let lengths = response.iter().flatten().map(|entry| entry.payload.len() as u64);
         self.count_read(owner.group, lengths.sum());
         self.begin_fetches();
         let Ok((key, group)) = self.running(owner.group) else { return };
         if group.owner() == owner {
-            group.fetched(from, answer);
+            group.fetched(from, response);
             self.queue(key);
         }
     }
 
     /// The archive has read the terms of one of [`Effects::terms`], or has failed to.
-    pub fn terms_read(&mut self, owner: Owner, answer: Result<Vec<(Term, Index)>, String>) {
+    pub fn terms_read(&mut self, owner: Owner, response: Result<Vec<(Term, Index)>, String>) {
         let Ok((key, group)) = self.running(owner.group) else { return };
         if group.owner() == owner {
-            group.terms_read(answer);
+            group.terms_read(response);
             self.queue(key);
         }
     }
 
     /// The archive has prepared the data of one of [`Effects::take_overs`], or has failed to.
-    pub fn taken_over(&mut self, owner: Owner, index: Index, answer: Result<Bytes, String>) {
+    pub fn taken_over(&mut self, owner: Owner, index: Index, response: Result<Bytes, String>) {
         let Ok((key, group)) = self.running(owner.group) else { return };
         if group.owner() == owner {
-            group.taken_over(index, answer);
+            group.taken_over(index, response);
             self.queue(key);
         }
     }

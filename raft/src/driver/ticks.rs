@@ -73,7 +73,7 @@ impl Driver {
         let is_patient = self.ticks.is_patient || self.is_crowded();
         let has_many_idle = self.idle_awake_count() > FEW_GROUPS;
         let group = group_at(&mut self.members, key).filter(|group| group.lane.is_some());
-        // A replica whose disk does not answer must not campaign: it could not lead.
+        // A replica whose disk does not respond must not campaign: it could not lead.
         let Some(group) = group.filter(|group| !self.is_stalled || group.is_leader()) else {
             return SILENT_COST;
         };

@@ -100,7 +100,7 @@ pub enum ProposeError {
     /// This replica may have lost log entries and takes no part in its group.
     #[error("the replica is fenced")]
     Fenced,
-    /// The disk does not answer. Another replica should lead soon: try again there.
+    /// The disk does not respond. Another replica should lead soon: try again there.
     #[error("the disk of the write-ahead log does not respond")]
     Stalled,
     /// Try again when some of the proposed entries have been committed.
@@ -162,7 +162,7 @@ pub enum MembershipError {
     Impossible(String),
 }
 
-/// Why a read cannot be answered here.
+/// Why a read cannot be served here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     #[error("no such group on this shard")]

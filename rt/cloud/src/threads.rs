@@ -1,4 +1,4 @@
-//! The tokio threads on which requests run, and the way of an answer to a shard.
+//! The tokio threads on which requests run, and the way of a response to a shard.
 
 use std::future::Future;
 use std::io;
@@ -24,14 +24,14 @@ impl Threads {
         &self,
         request: impl Future<Output = Result<T, ObjectError>> + Send + 'static,
     ) -> ObjectRequest<T> {
-        let (sender, answer) = thread_channel::oneshot();
+        let (sender, response) = thread_channel::oneshot();
         let runtime = self.0.as_ref().expect("only `drop` takes it");
         let task = runtime.spawn(async move { drop(sender.send(request.await)) });
         let aborts = Aborts(task.abort_handle());
         Box::pin(async move {
             let _aborts = aborts;
             let ended = || Err(ObjectError::Failed("the client has stopped".to_owned()));
-            answer.recv().await.unwrap_or_else(ended)
+            response.recv().await.unwrap_or_else(ended)
         })
     }
 }

@@ -15,10 +15,10 @@ use hickory_resolver::TokioResolver;
 
 /// How long missing records are taken to be missing if the server does not say.
 const MISSING: Duration = Duration::from_secs(1);
-/// A server that does not answer in time is asked again, or another one.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+/// A server that does not respond in time is asked again, or another one.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 
-/// The host and the port of each record, and for how long the answer holds.
+/// The host and the port of each record, and for how long the response holds.
 pub type Records = (Vec<(String, u16)>, Duration);
 
 /// Asks `server`, or those in /etc/resolv.conf.
@@ -60,8 +60,8 @@ fn resolver(server: Option<SocketAddr>) -> Result<TokioResolver, NetError> {
         }
     };
     let options = builder.options_mut();
-    options.timeout = ANSWER_LIMIT;
-    // Without it some servers, such as Consul's, answer with a few of the records, and do not say so.
+    options.timeout = RESPONSE_LIMIT;
+    // Without it some servers, such as Consul's, respond with a few of the records, and do not say so.
     options.edns0 = true;
     builder.build()
 }

@@ -21,23 +21,23 @@ pub fn load() -> Result<(), String> {
 pub async fn in_turn<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    let ((sender, answer), waits) = (rt::thread_channel::oneshot(), Arc::new(()));
+    let ((sender, response), waits) = (rt::thread_channel::oneshot(), Arc::new(()));
     let is_awaited = Arc::downgrade(&waits);
     post(Box::new(move || {
         if is_awaited.strong_count() > 0 {
             let _ = sender.send(work());
         }
     }));
-    answer.recv().await.unwrap_or_else(no_thread)
+    response.recv().await.unwrap_or_else(no_thread)
 }
 
 /// Runs work that may wait for the KDC, so that it delays nothing else.
 pub async fn on_own_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    let (sender, answer) = rt::thread_channel::oneshot();
+    let (sender, response) = rt::thread_channel::oneshot();
     spawn(move || drop(sender.send(work())));
-    answer.recv().await.unwrap_or_else(no_thread)
+    response.recv().await.unwrap_or_else(no_thread)
 }
 
 fn post(job: Job) {

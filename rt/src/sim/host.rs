@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::cpu::Cpu;
 use super::disk::Outcome;
 use super::volume::Device;
-use super::world::{answered, Event, Inner, State};
+use super::world::{received, Event, Inner, State};
 use super::{DiskState, Operation, SERVICE_TTL};
 use crate::error::BlockingError;
 use crate::local::oneshot::oneshot;
@@ -136,9 +136,9 @@ impl Host {
                 let _ = sender.send(());
             });
         }
-        let answer = answered(receiver);
+        let response = received(receiver);
         async move {
-            answer.await;
+            response.await;
             result
         }
     }
@@ -166,7 +166,7 @@ impl Host {
             });
             state.complete_at(at, (device, is_change), Event { owner: self.owner(), act });
         }
-        answered(receiver)
+        received(receiver)
     }
 }
 

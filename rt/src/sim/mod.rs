@@ -199,7 +199,7 @@ impl World {
         state.names.insert(name.to_owned(), node.map(NodeId::index));
     }
 
-    /// Defines the service records of a name, or the error with which the server answers.
+    /// Defines the service records of a name, or the error with which the server responds.
     pub fn set_services(&self, name: &str, services: Result<&[(&str, u16)], &str>) {
         let found = |services: &[(&str, u16)]| {
             let owned = services.iter().map(|(host, port)| ((*host).to_owned(), *port));

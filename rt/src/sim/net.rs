@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 
 use super::host::Host;
 use super::network::{is_local, Listening, Read};
-use super::world::{answered, Inner, State};
+use super::world::{received, Inner, State};
 use crate::local::oneshot::{oneshot, Sender};
 use crate::ListenOptions;
 
@@ -140,7 +140,7 @@ impl Stream {
                 Attempt { host: host.clone(), address, give_up: now + CONNECT_TIMEOUT_NS };
             attempt.schedule(&mut state, now, sender);
         }
-        let (conn, local) = answered(receiver).await.map_err(error)?;
+        let (conn, local) = received(receiver).await.map_err(error)?;
         Ok(Stream::new(host, conn, 0, address, local))
     }
 
@@ -277,7 +277,7 @@ impl Drop for Stream {
     }
 }
 
-type Answer = Sender<Result<(u64, SocketAddr), i32>>;
+type Response = Sender<Result<(u64, SocketAddr), i32>>;
 
 /// A connection attempt. It is repeated while the link is blocked.
 struct Attempt {
@@ -287,7 +287,7 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn schedule(self, state: &mut State, now: u64, sender: Answer) {
+    fn schedule(self, state: &mut State, now: u64, sender: Response) {
         let (low, high) = state.net_faults.delay_ns;
         let from = self.host.node();
         let to = Inner::node_at(state, from, self.address).unwrap_or(from);
@@ -302,12 +302,12 @@ impl Attempt {
         self.schedule_at(state, at, sender);
     }
 
-    fn schedule_at(self, state: &mut State, at: u64, sender: Answer) {
+    fn schedule_at(self, state: &mut State, at: u64, sender: Response) {
         let owner = self.host.owner();
         state.at(at, owner, move |state, now| self.arrive(state, now, sender));
     }
 
-    fn arrive(self, state: &mut State, now: u64, sender: Answer) {
+    fn arrive(self, state: &mut State, now: u64, sender: Response) {
         if sender.is_closed() {
             return;
         }

@@ -1,7 +1,7 @@
 //! A fake object store. It outlives nodes and worlds, and several clusters can share it.
 //!
 //! Every request takes some time, and takes effect in the middle of it. With [`BucketFaults`] a request
-//! can also be refused, lose its answer, take effect long after its caller has given up, or return
+//! can also be refused, lose its response, take effect long after its caller has given up, or return
 //! bytes that are cut or flipped. It can also have the limits of real stores: a slow link, throttling, short
 //! pages, and a rate for each name. Each client can be cut off by itself.
 
@@ -27,7 +27,7 @@ pub struct BucketFaults {
     /// A request takes at least this long, and at most a millisecond more than 1.25 times as long.
     pub latency: Duration,
     pub refusals: u64,
-    pub lost_answers: u64,
+    pub lost_responses: u64,
     pub late_writes: u64,
     pub bad_reads: u64,
     /// An existing object is overwritten.
@@ -90,7 +90,7 @@ impl Bucket {
         bucket
     }
 
-    /// While this holds, the requests of this client get no answer.
+    /// While this holds, the requests of this client get no response.
     pub fn cut_off(&self, is_cut_off: bool) {
         self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
     }
@@ -138,7 +138,7 @@ impl Bucket {
                 effect(&mut bucket.store(), &shard)
             };
             shard.sleep(half).await;
-            match happens(&shard, faults.lost_answers) {
+            match happens(&shard, faults.lost_responses) {
                 true => Err(ObjectError::Failed("the connection was closed".to_owned())),
                 false => outcome,
             }

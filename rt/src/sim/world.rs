@@ -54,7 +54,7 @@ pub(super) struct State {
     /// Host names that the test has defined. They override the names of nodes; `None` does not
     /// resolve.
     pub(super) names: BTreeMap<String, Option<usize>>,
-    /// Service records that the test has defined, or the error that the server answers.
+    /// Service records that the test has defined, or the error with which the server responds.
     pub(super) services: BTreeMap<String, Result<Services, String>>,
     wall_origin_ms: i64,
     /// Nodes that crash at the end of this step.
@@ -555,7 +555,7 @@ impl Inner {
 
 /// Waits for the result of an event. Never resolves if the event was dropped because its owner's
 /// life has ended.
-pub(super) async fn answered<T>(receiver: oneshot::Receiver<T>) -> T {
+pub(super) async fn received<T>(receiver: oneshot::Receiver<T>) -> T {
     match receiver.await {
         Ok(value) => value,
         Err(_canceled) => std::future::pending().await,

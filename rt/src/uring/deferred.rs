@@ -2,7 +2,7 @@
 //!
 //! `write_all` copies the bytes into a buffer and returns before the socket has them. The ring
 //! sends them together with its other operations, and has the result before any task runs again. So
-//! an answer needs no system call of its own.
+//! a response needs no system call of its own.
 //! If the socket is full, a task sends the rest. Later writes of the stream wait for these bytes.
 //! Used only on its shard's thread.
 

@@ -12,7 +12,7 @@ use crate::pool::{PerDisk, Pool};
 
 /// More threads let more shards wait for one journal commit. Each costs a stack while its disk hangs.
 const CALLS_MAX: usize = 16;
-/// These calls are answered from memory, unless the file system is remote.
+/// These calls are served from memory, unless the file system is remote.
 const MEASUREMENTS_MAX: usize = 2;
 /// Stands for the disk of a path below no directory that was opened before.
 const UNKNOWN: u64 = 0;
@@ -21,7 +21,7 @@ pub(crate) struct DiskThreads {
     /// For calls that change the disk or read files.
     pub calls: PerDisk,
     /// For opening directories and looking up names. A partition is searched for on all disks, and a
-    /// disk that takes no writes usually still answers that from memory.
+    /// disk that takes no writes usually still serves that from memory.
     pub lookups: PerDisk,
     /// For the free space, which is asked of all disks in turn.
     pub measurements: PerDisk,

@@ -99,7 +99,7 @@ pub enum LaunchError {
 pub(crate) struct Node {
     pub(crate) pool: Pool,
     disks: disk_threads::DiskThreads,
-    /// For host names: a resolver that does not answer must not delay other work.
+    /// For host names: a resolver that does not respond must not delay other work.
     pub(crate) names: Pool,
     /// For work that must not take CPU time from any other thread.
     pub(crate) idle: Pool,

@@ -725,9 +725,9 @@ async fn thread_channels(shard: Shard, _: PathBuf) {
     }
     assert_eq!(seen, [0, 1, 2, 3, 4]);
     job.await.expect("no panic");
-    let (sender, answer) = chronik_rt::thread_channel::oneshot::<u8>();
+    let (sender, response) = chronik_rt::thread_channel::oneshot::<u8>();
     drop(sender);
-    assert_eq!(answer.recv().await, None);
+    assert_eq!(response.recv().await, None);
 }
 
 #[test]

@@ -466,7 +466,7 @@ fn echo_world(seed: u64, options: WorldOptions, rounds: u32) -> (World, NodeId, 
                     break;
                 }
                 let mut buffer = BytesMut::new();
-                let answer = async {
+                let response = async {
                     while buffer.len() < text.len() {
                         if !matches!(stream.read_into(&mut buffer).await, Ok(n) if n > 0) {
                             return false;
@@ -474,7 +474,7 @@ fn echo_world(seed: u64, options: WorldOptions, rounds: u32) -> (World, NodeId, 
                     }
                     true
                 };
-                if shard.timeout(Duration::from_secs(10), answer).await != Ok(true) {
+                if shard.timeout(Duration::from_secs(10), response).await != Ok(true) {
                     break;
                 }
                 assert_eq!(buffer, text);

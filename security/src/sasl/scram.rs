@@ -24,7 +24,7 @@ pub struct ScramServer {
 }
 
 impl ScramServer {
-    /// Takes the client's first message, and returns the answer.
+    /// Takes the client's first message, and returns the response.
     pub fn begin(
         hash: Hash,
         token: &[u8],
@@ -42,7 +42,7 @@ impl ScramServer {
             account(users, &first.user, first.is_token, hash).map_or(decoy, |it| it.credential);
         let nonce = format!("{}{own_nonce}", first.nonce);
         let salt = BASE64.encode(&credential.salt);
-        let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
+        let response = format!("r={nonce},s={salt},i={}", credential.iterations);
         let server = ScramServer {
             user: first.user,
             is_token: first.is_token,
@@ -50,9 +50,9 @@ impl ScramServer {
             binding: BASE64.encode(&token[..token.len() - first.bare.len()]),
             client_nonce: first.nonce.to_owned(),
             nonce,
-            transcript: format!("{},{answer}", first.bare),
+            transcript: format!("{},{response}", first.bare),
         };
-        Ok((server, answer))
+        Ok((server, response))
     }
 
     /// Takes the client's proof, and returns that of the broker.
@@ -134,7 +134,7 @@ impl ScramClient {
         (ScramClient { hash, nonce: nonce.to_owned(), bare }, first)
     }
 
-    /// Returns the proof, and the answer that the broker must give to it. None if the broker's
+    /// Returns the proof, and the response that the broker must give to it. None if the broker's
     /// message is malformed. `salted` gets the salt and the number of iterations, and returns the
     /// salted password: a client may keep that between logins (RFC 5802, section 5.1).
     pub fn prove(

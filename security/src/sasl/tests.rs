@@ -45,8 +45,8 @@ fn scram_follows_the_rfc_and_a_proof_is_valid_for_one_exchange() {
     let users = Only("user");
     let (server, proof) = prove("user", "pencil", &users);
     assert!(proof.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{proof}");
-    let (_, answer) = server.finish(proof.as_bytes(), &users).unwrap();
-    assert_eq!(answer, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+    let (_, response) = server.finish(proof.as_bytes(), &users).unwrap();
+    assert_eq!(response, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
     assert!(server.finish(proof.as_bytes(), &Only("other")).is_err(), "the user was deleted");
     for (header, nonce) in [("n,,", "another"), ("n,a=user,", SERVER_NONCE)] {
         let first = format!("{header}n=user,r={CLIENT_NONCE}");

@@ -20,7 +20,7 @@ const REQUESTS_MAX: u64 = 32;
 const PATIENCE: Duration = Duration::from_secs(10);
 const PATIENCE_MAX: Duration = Duration::from_secs(160);
 const PROGRESS_CHECK: Duration = Duration::from_secs(1);
-/// S3 can take minutes for one page if it passes many delete markers. It gets this long while it answers other requests.
+/// S3 can take minutes for one page if it passes many delete markers. It gets this long while it responds to other requests.
 const PAGE_PATIENCE: Duration = Duration::from_secs(1800);
 /// How long a page may take before such another request is sent.
 const PAGE_CHECK: Duration = Duration::from_secs(2);
@@ -206,7 +206,7 @@ impl Store {
             let create = |objects: &dyn Objects| objects.create(self.shard(), key, pieces.clone());
             match self.request(Operation::Create, patience(bytes), create).await {
                 Ok(()) => Ok(true),
-                // That may be an earlier attempt whose answer was lost.
+                // That may be an earlier attempt whose response was lost.
                 Err(ObjectError::Exists) => self.begins_with(key, &pieces[0]).await,
                 Err(error) => Err(Error::of_request(key, error)),
             }

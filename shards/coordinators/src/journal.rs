@@ -1,6 +1,6 @@
 //! How a coordinator writes to its partition of an internal topic, and reads it back.
 //!
-//! A coordinator changes its state first and then gives the records to its `Journal`. So no answer
+//! A coordinator changes its state first and then gives the records to its `Journal`. So no response
 //! may be sent before all earlier records are committed, and if an append fails, the state is
 //! dropped. Records that arrive while a batch is under way form the next one. The records of one
 //! event stay in one batch if they fit. On the partition's shard.
@@ -66,7 +66,7 @@ pub trait CoordinatorLog {
     fn log_start(&self) -> i64;
 
     /// Whether the log seems to accept records now. Records that no client waits for are written
-    /// only then, because in the queue they would delay all answers.
+    /// only then, because in the queue they would delay all responses.
     fn has_room(&self) -> bool;
 
     /// Whether offsets may be deleted for their age: this node's clock agrees with those of others.

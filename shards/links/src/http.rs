@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde::{Deserialize, Serialize};
 use shards::api::Admin;
 use shards::http::parameters;
@@ -55,7 +55,7 @@ pub(crate) const ROUTES: &[Endpoint] = shards::endpoints! { broker, request;
     POST "/links/promote" Change => pass_on(&broker, Verb::Promote, &request).await;
 };
 
-async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpAnswer {
+async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpResponse {
     let asking = async {
         let order = Order::read(verb, request).map_err(|mistake| (400, mistake))?;
         let level = broker.image().require_level(shards::metadata::LINKS_LEVEL, "a link");
@@ -71,12 +71,12 @@ async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpAnsw
         response.unwrap_or_else(|| Err::<String, Refusal>(silent()))
     };
     match asking.await {
-        Ok(json) => HttpAnswer {
+        Ok(json) => HttpResponse {
             status: 200,
             content_type: "application/json",
             body: format!("{json}\n").into(),
         },
-        Err((status, text)) => HttpAnswer::text(status, format!("{}\n", net::text::line(&text))),
+        Err((status, text)) => HttpResponse::text(status, format!("{}\n", net::text::line(&text))),
     }
 }
 

@@ -103,7 +103,7 @@ impl EpochList {
         self.starts.last().map(|entry| entry.epoch)
     }
 
-    /// OffsetForLeaderEpoch (kafka-semantics.md section 8): the epoch to answer, and where it ends.
+    /// OffsetForLeaderEpoch (kafka-semantics.md section 8): the epoch to return, and where it ends.
     ///
     /// `current` is the leader's epoch. The current epoch ends at `log_end`; for an older one, the
     /// result is the largest epoch up to it that has records, and the start of the next one; for
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_follow_the_rules_of_offset_for_leader_epoch() {
+    fn responses_follow_the_rules_of_offset_for_leader_epoch() {
         let list = history();
         let ask = |asked| list.end_offset(asked, 12, Offset(0), Offset(40));
         assert_eq!(ask(12), Some((12, Offset(40))), "the current epoch ends at the log end");

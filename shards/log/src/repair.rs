@@ -515,7 +515,7 @@ impl LogSurvey {
         Ok(found)
     }
 
-    /// Reads what there is; answers what is wrong. `known`: what the segment should begin and end with.
+    /// Reads what there is; returns what is wrong. `known`: what the segment should begin and end with.
     async fn read_batches(
         &self,
         found: &mut FoundSegment,

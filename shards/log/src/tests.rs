@@ -323,7 +323,7 @@ impl Partition {
         self.log.commit([entry]);
     }
 
-    /// Commits a batch; its payload is made of its offset and its partition. Answers its bytes.
+    /// Commits a batch; its payload is made of its offset and its partition. Returns its bytes.
     pub(crate) fn batch(&self, records: u32, payload_bytes: usize, timestamp: i64) -> Bytes {
         let (index, term) = self.log.last_entry();
         self.batch_in(index.next(), term, records, payload_bytes, timestamp)
@@ -361,7 +361,7 @@ impl Partition {
     }
 
     /// Appends batches one after the other, long ones staged if there is room; takes all after the
-    /// first `kept` back again; commits the others together when all are durable. Answers how many
+    /// first `kept` back again; commits the others together when all are durable. Returns how many
     /// were staged. With `hasty` the WAL does not wait for what its pointers name.
     pub(crate) async fn pipeline(
         &self,
@@ -518,16 +518,16 @@ impl Partition {
         let mut at = from;
         while at < end {
             let request = ReadRequest { from: at, up_to: end, max_bytes, at_least_one: true };
-            let answer = self.log.read(request).await?;
-            assert!(!answer.batches.is_empty(), "nothing at {at} below {end}");
-            for bytes in &answer.batches {
+            let response = self.log.read(request).await?;
+            assert!(!response.batches.is_empty(), "nothing at {at} below {end}");
+            for bytes in &response.batches {
                 let (base, next, committed) = expected.next().expect("nothing is invented");
                 assert!(*bytes == committed, "the batch at {base} differs");
                 at = next;
             }
-            assert_eq!(answer.next_offset, at);
-            let more = answer.batches.len() > 1;
-            assert!(!more || answer.bytes <= max_bytes, "{} over {max_bytes}", answer.bytes);
+            assert_eq!(response.next_offset, at);
+            let more = response.batches.len() > 1;
+            assert!(!more || response.bytes <= max_bytes, "{} over {max_bytes}", response.bytes);
         }
         assert!(expected.peek().is_none(), "everything came");
         Ok(())

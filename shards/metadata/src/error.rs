@@ -88,7 +88,7 @@ pub enum MetaError {
         "node {0} does not respond, and every member must support a new format level: start it, or remove it \
          (`chronik-server cluster remove {0}`, with --replace if no other node can take its replicas)"
     )]
-    Unanswered(NodeId),
+    NoResponse(NodeId),
     #[error("another restore is under way: wait until it has ended")]
     RestoreIsRunning,
     /// Only an empty cluster can be restored as a whole.

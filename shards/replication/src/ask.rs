@@ -1,7 +1,7 @@
 //! Requests to an address, for nodes that do not belong to a cluster yet.
 //!
 //! Each request has its own connection: there are few of them, and until the cluster exists the
-//! nodes have no other connections. The handshake identifies the node that answers.
+//! nodes have no other connections. The handshake identifies the node that responds.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ use crate::refusal::Refusal;
 use crate::stats::add;
 use crate::wire::{Ended, Reader};
 
-/// An answer, and the node that sent it.
+/// A response, and the node that sent it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
     pub peer: Identity,
     pub body: Bytes,
 }
 
-/// Why a request has no answer.
+/// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
     /// It is this node's own address, which the list of peers contains too.
@@ -54,7 +54,7 @@ impl AskError {
 }
 
 impl Network {
-    /// Sends a request to the node at `HOST:PORT` and waits at most `patience` for the answer.
+    /// Sends a request to the node at `HOST:PORT` and waits at most `patience` for the response.
     ///
     /// # Panics
     /// If the request is longer than [`FOUNDING_MAX_BYTES`].
@@ -77,7 +77,7 @@ impl Network {
         patience: Duration,
     ) -> Result<Reply, AskError> {
         let net = &self.inner;
-        let (wire, answer) = match net.dial(address, 0, Destination::ANY_NODE).await {
+        let (wire, reply) = match net.dial(address, 0, Destination::ANY_NODE).await {
             Ok(connected) => connected,
             Err(ConnectError::Refused { refusal: Refusal::Myself, .. }) => {
                 return Err(AskError::Myself);
@@ -106,9 +106,7 @@ impl Network {
             _ => Err(FrameError::Misplaced(kind)),
         };
         match response.map_err(|error| lost(error.into()))? {
-            Response { status: Status::Answered, body, .. } => {
-                Ok(Reply { peer: answer.identity, body })
-            }
+            Response { status: Status::Ok, body, .. } => Ok(Reply { peer: reply.identity, body }),
             Response { status: Status::Late, .. } => Err(AskError::Timeout(patience)),
             Response { .. } => Err(AskError::Refused),
         }

@@ -1,4 +1,4 @@
-//! Requests to peers that have an answer.
+//! Requests to peers that have a response.
 //!
 //! A caller is told whether its request may have been executed: it was not if it never left this
 //! node. The peer stops working on a request when the caller's time is over.
@@ -28,7 +28,7 @@ pub enum Place {
     Group(GroupId),
 }
 
-/// Why a request has no answer.
+/// Why a request has no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     #[error("node {0} is not a peer of this node")]
@@ -47,9 +47,9 @@ pub enum CallError {
     /// The request may have been executed, unless `unsent`.
     #[error("node {node} did not respond within {patience:?}")]
     Timeout { node: NodeId, patience: Duration, unsent: bool },
-    /// The request was executed, but its answer is too long.
+    /// The request was executed, but its response is too long.
     #[error("the response of node {0} is too long")]
-    LongAnswer(NodeId),
+    LongResponse(NodeId),
 }
 
 impl CallError {
@@ -57,7 +57,7 @@ impl CallError {
     pub fn is_unsent(&self) -> bool {
         match self {
             CallError::Timeout { unsent, .. } => *unsent,
-            CallError::Lost(_) | CallError::LongAnswer(_) => false,
+            CallError::Lost(_) | CallError::LongResponse(_) => false,
             _ => true,
         }
     }
@@ -75,7 +75,7 @@ struct Waiting {
 }
 
 enum Outcome {
-    Answer(Response),
+    Response(Response),
     Unsent,
     Lost,
 }
@@ -91,9 +91,9 @@ impl Calls {
         }
     }
 
-    pub(crate) fn answered(&self, response: Response) {
-        // If the answer is too late, nobody waits for it.
-        self.finish(response.id, Outcome::Answer(response));
+    pub(crate) fn on_response(&self, response: Response) {
+        // If the response is too late, nobody waits for it.
+        self.finish(response.id, Outcome::Response(response));
     }
 
     pub(crate) fn fail_unsent(&self, id: u64) {
@@ -145,7 +145,7 @@ impl Drop for Pending {
 }
 
 impl Network {
-    /// Sends a request to another node and waits at most `patience` for the answer.
+    /// Sends a request to another node and waits at most `patience` for the response.
     pub async fn call(
         &self,
         node: NodeId,
@@ -188,7 +188,7 @@ impl Network {
             return Err(CallError::Timeout { node, patience, unsent: true });
         };
         let id = net.next_call();
-        let (sender, answer) = oneshot::oneshot();
+        let (sender, reply) = oneshot::oneshot();
         link.calls.waiting.borrow_mut().insert(id, Waiting { is_sent: false, sender });
         let pending = Pending { link: Rc::clone(&link), id };
         let left = deadline.saturating_since(net.shard.now());
@@ -197,18 +197,18 @@ impl Network {
         let frame = QueuedFrame::new(Kind::Request, request, Sender::Call(id));
         let exchange = async {
             link.outbox().push_when_room(frame).await;
-            answer.await
+            reply.await
         };
         match net.shard.timeout(left, exchange).await {
             Err(rt::Elapsed) => {
                 let unsent = pending.withdraw();
                 Err(CallError::Timeout { node, patience, unsent })
             }
-            Ok(Ok(Outcome::Answer(response))) => match response.status {
-                Status::Answered => Ok(response.body),
+            Ok(Ok(Outcome::Response(response))) => match response.status {
+                Status::Ok => Ok(response.body),
                 Status::Refused => Err(CallError::Refused(node)),
                 Status::Late => Err(CallError::Timeout { node, patience, unsent: false }),
-                Status::Long => Err(CallError::LongAnswer(node)),
+                Status::Long => Err(CallError::LongResponse(node)),
             },
             Ok(Ok(Outcome::Unsent)) => Err(CallError::Unreachable(node)),
             // The sender is dropped only together with the link, when the peer is removed.

@@ -11,13 +11,13 @@ use security::Reloadable;
 
 use crate::ids::Identity;
 
-/// The longest body of a call, and of its answer.
+/// The longest body of a call, and of its response.
 pub const CALL_MAX_BYTES: usize = 1 << 20;
 /// The same for kinds of [`BULK_KINDS`] and above.
 pub const BULK_MAX_BYTES: usize = 16 << 20;
 /// Calls of this kind and above may transfer much data, and so use a separate connection.
 pub const BULK_KINDS: u16 = 0x8000;
-/// The longest request or answer during the founding of a cluster.
+/// The longest request or response during the founding of a cluster.
 pub(crate) const FOUNDING_MAX_BYTES: usize = 64 << 10;
 /// The longest notice.
 pub const NOTICE_MAX_BYTES: usize = 256 << 10;
@@ -45,7 +45,7 @@ impl Config {
 /// Limits of the connections of one shard.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// The time for a handshake, from the TCP connection to the answer.
+    /// The time for a handshake, from the TCP connection to the response.
     pub handshake: Duration,
     /// Unfinished handshakes. One more closes the oldest.
     pub handshakes_max: usize,

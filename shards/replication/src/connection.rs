@@ -40,7 +40,7 @@ pub(crate) trait Sink {
     /// Something has arrived from the peer.
     fn heard(&self) {}
 
-    /// The answer to a ping that was sent at this time, as the peer claims.
+    /// The response to a ping that was sent at this time, as the peer claims.
     fn pong(&self, sent: Instant) {
         let _ = sent;
     }
@@ -88,7 +88,7 @@ impl Connection<'_> {
             sink.heard();
             let taken = match (kind, <[u8; 8]>::try_from(&body[..])) {
                 (Kind::Ping, Ok(ping)) => {
-                    self.outbox.answer_ping(ping);
+                    self.outbox.respond_to_ping(ping);
                     Ok(())
                 }
                 (Kind::Pong, Ok(ping)) => {

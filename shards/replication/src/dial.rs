@@ -1,7 +1,7 @@
 //! Opens connections to other nodes: resolves the name, connects, and performs the handshake.
 //!
 //! Names are resolved at every attempt, since nodes move. An address does not identify a node: the
-//! hello names the node that is meant, and the answer must come from that node.
+//! hello names the node that is meant, and the response must come from that node.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use rt::Instant;
 use wal::NodeId;
 
 use crate::config::Limits;
-use crate::hello::{Answer, Hello, HelloError, Message, Purpose, VERSION_MAX};
+use crate::hello::{Hello, HelloError, Message, Purpose, Response, VERSION_MAX};
 use crate::ids::{Identity, NodeUuid};
 use crate::network::{Inner, Network};
 use crate::peers::PeerView;
@@ -30,7 +30,7 @@ pub enum ConnectError {
     Connect(io::Error),
     #[error("{address} did not respond within {patience:?}")]
     Timeout { address: SocketAddr, patience: Duration },
-    /// By the other node, or by this one if another node than the one that is meant has answered.
+    /// By the other node, or by this one if another node than the one that is meant has responded.
     #[error("{reason}")]
     Refused { refusal: Refusal, peer: Box<Identity>, reason: String },
     #[error("{address} is not the Raft port of a Chronik node: {stranger}")]
@@ -64,7 +64,7 @@ pub(crate) struct Destination {
     /// The shard, and how many shards the peer is believed to have; (0, 0) if the peer selects the
     /// shard.
     pub(crate) target: (u16, u16),
-    /// The node that must answer; `None` if only the address is known.
+    /// The node that must respond; `None` if only the address is known.
     pub(crate) node: Option<(NodeId, Option<NodeUuid>)>,
     /// Use TLS even though this node still connects in plaintext.
     pub(crate) tests_tls: bool,
@@ -95,7 +95,7 @@ impl Inner {
         peer: &PeerView,
         attempt: usize,
         destination: Destination,
-    ) -> Result<(Wire, Answer), ConnectError> {
+    ) -> Result<(Wire, Response), ConnectError> {
         let address = peer.peer().address;
         let port = split(&address)?.1;
         let caller = peer.caller.get().map(|host| SocketAddr::new(host, port));
@@ -114,13 +114,13 @@ impl Inner {
     }
 
     /// Connects to the first address of a name that accepts the connection. `attempt` rotates the
-    /// order, so that an address that never answers is not always the first one.
+    /// order, so that an address that never responds is not always the first one.
     pub(crate) async fn dial(
         &self,
         address: &str,
         attempt: usize,
         destination: Destination,
-    ) -> Result<(Wire, Answer), ConnectError> {
+    ) -> Result<(Wire, Response), ConnectError> {
         let (host, port) = split(address)?;
         let located = |error| ConnectError::Resolve { address: address.to_owned(), error };
         let addresses = self.shard.resolve(host, port).await.map_err(located)?;
@@ -139,7 +139,7 @@ impl Inner {
         &self,
         address: SocketAddr,
         destination: Destination,
-    ) -> Result<(Wire, Answer), ConnectError> {
+    ) -> Result<(Wire, Response), ConnectError> {
         let (shard, limits) = (&self.shard, &self.config.limits);
         let patience = limits.connect;
         let stream = match shard.timeout(patience, shard.connect(address)).await {
@@ -153,11 +153,11 @@ impl Inner {
             Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
         };
         let deadline = shard.now() + limits.handshake;
-        let answer = self.greet(&wire, address, deadline, destination).await?;
-        let bound = wire.check_id(&self.config, answer.identity.node);
+        let response = self.greet(&wire, address, deadline, destination).await?;
+        let bound = wire.check_id(&self.config, response.identity.node);
         bound.map_err(|error| ConnectError::Tls { address, error })?;
-        self.verify(&answer, address, destination)?;
-        Ok((wire, answer))
+        self.verify(&response, address, destination)?;
+        Ok((wire, response))
     }
 
     async fn greet(
@@ -166,7 +166,7 @@ impl Inner {
         address: SocketAddr,
         deadline: Instant,
         destination: Destination,
-    ) -> Result<Answer, ConnectError> {
+    ) -> Result<Response, ConnectError> {
         let hello = Hello {
             version_min: self.demanded.get(),
             version_max: VERSION_MAX,
@@ -183,7 +183,7 @@ impl Inner {
         let exchange = async {
             wire.write_all(&self.shard, &mut vec![hello.encode()], self.config.limits.handshake)
                 .await?;
-            read_handshake(wire, Message::Answer, &mut buffer).await
+            read_handshake(wire, Message::Response, &mut buffer).await
         };
         let patience = deadline.saturating_since(self.shard.now());
         let cut = |error| ConnectError::Cut { address, error };
@@ -205,38 +205,43 @@ impl Inner {
             Ok(Err(HandshakeError::Hello(error))) => return Err(stranger(error.into())),
             Ok(Ok(())) => {}
         }
-        Answer::decode(&buffer).map_err(|error| stranger(error.into()))
+        Response::decode(&buffer).map_err(|error| stranger(error.into()))
     }
 
-    /// Checks that the node that answers accepts the connection and is the one that is meant.
+    /// Checks that the node that responds accepts the connection and is the one that is meant.
     fn verify(
         &self,
-        answer: &Answer,
+        response: &Response,
         address: SocketAddr,
         destination: Destination,
     ) -> Result<(), ConnectError> {
-        let refusal = match (answer.verdict, destination.node) {
-            (Err(refusal), _) => self.unless_copy(refusal, answer.incarnation),
-            (Ok(_), Some((node, _))) if node != answer.identity.node => Refusal::Address,
-            (Ok(_), Some((_, Some(uuid)))) if uuid != answer.identity.uuid => Refusal::Uuid,
-            (Ok(_), _) => match self.check_other(&answer.identity, answer.incarnation) {
+        let refusal = match (response.verdict, destination.node) {
+            (Err(refusal), _) => self.unless_copy(refusal, response.incarnation),
+            (Ok(_), Some((node, _))) if node != response.identity.node => Refusal::Address,
+            (Ok(_), Some((_, Some(uuid)))) if uuid != response.identity.uuid => Refusal::Uuid,
+            (Ok(_), _) => match self.check_other(&response.identity, response.incarnation) {
                 Ok(()) => return Ok(()),
                 Err(refusal) => refusal,
             },
         };
-        self.note_refusal(refusal, answer.verdict.is_ok(), &answer.identity, address.to_string());
+        self.note_refusal(
+            refusal,
+            response.verdict.is_ok(),
+            &response.identity,
+            address.to_string(),
+        );
         let own = self.identity();
-        let reason = match answer.verdict {
+        let reason = match response.verdict {
             Err(Refusal::Version) => {
-                too_old(answer.identity.node, answer.demanded, self.demanded.get())
+                too_old(response.identity.node, response.demanded, self.demanded.get())
             }
-            Err(_) => refusal.received(&own, &answer.identity),
+            Err(_) => refusal.received(&own, &response.identity),
             Ok(_) if matches!(refusal, Refusal::Address | Refusal::NotReady) => {
-                refusal.received(&own, &answer.identity)
+                refusal.received(&own, &response.identity)
             }
-            Ok(_) => refusal.given(&own, &answer.identity),
+            Ok(_) => refusal.given(&own, &response.identity),
         };
-        Err(ConnectError::Refused { refusal, peer: Box::new(answer.identity.clone()), reason })
+        Err(ConnectError::Refused { refusal, peer: Box::new(response.identity.clone()), reason })
     }
 }
 

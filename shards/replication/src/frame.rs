@@ -216,16 +216,16 @@ impl Request {
 /// How a request ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    Answered = 0,
+    Ok = 0,
     /// The receiver does not know this kind of request, or refuses it.
     Refused = 1,
-    /// The caller's time was over before the answer was ready.
+    /// The caller's time was over before the response was ready.
     Late = 2,
-    /// The answer exceeds the limit.
+    /// The response exceeds the limit.
     Long = 3,
 }
 
-/// An answer on the wire.
+/// A response on the wire.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Response {
     pub id: u64,
@@ -250,7 +250,7 @@ impl Response {
         }
         let id = frame.get_u64_le();
         let status = match frame.get_u32_le() {
-            0 => Status::Answered,
+            0 => Status::Ok,
             1 => Status::Refused,
             2 => Status::Late,
             3 => Status::Long,

@@ -25,10 +25,10 @@ pub struct Handshake {
     pub format_level_max: u16,
 }
 
-/// Answers questions of nodes that may not belong to a cluster yet.
+/// Responds to questions of nodes that may not belong to a cluster yet.
 pub trait Founding {
     /// Called on shard 0. `None` refuses the request.
-    fn answer(
+    fn respond(
         &self,
         from: &Identity,
         handshake: Handshake,

@@ -5,7 +5,7 @@
 //! and has a limited length. The number of unfinished handshakes is limited too: when there is one
 //! more, the oldest is closed, so that many silent connections cannot keep out a node that speaks
 //! at once. The shard that accepts reads the hello; the shard that is meant decides about it,
-//! answers and serves.
+//! responds and serves.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use rt::{AcceptedStream, Listener, Rate, RateLimiter, ShardId, Task};
 
-use crate::hello::{Answer, Hello, Message, Purpose, VERSION_MIN};
+use crate::hello::{Hello, Message, Purpose, Response, VERSION_MIN};
 use crate::network::Inner;
 use crate::peers::heartbeat_shard;
 use crate::refusal::{too_old, Refusal, Stranger};
@@ -180,11 +180,11 @@ impl Inner {
         }
     }
 
-    /// The answer to a hello.
-    pub(crate) fn answer(&self, verdict: Result<u16, Refusal>) -> Bytes {
+    /// The response to a hello.
+    pub(crate) fn respond(&self, verdict: Result<u16, Refusal>) -> Bytes {
         let demanded = if verdict == Err(Refusal::Version) { self.demanded.get() } else { 0 };
         let (shards, incarnation) = (self.shard.count(), self.incarnations.own);
-        Answer { verdict, demanded, shards, identity: self.identity(), incarnation }.encode()
+        Response { verdict, demanded, shards, identity: self.identity(), incarnation }.encode()
     }
 
     /// Refuses a node and sends it the reason.
@@ -202,12 +202,12 @@ impl Inner {
             self.warn_rarely(refusal.name(), || format!("refused node {node} at {peer}: {reason}"));
         }
         let net = Rc::clone(self);
-        let answering = async move {
-            let mut parts = vec![net.answer(Err(refusal))];
+        let responding = async move {
+            let mut parts = vec![net.respond(Err(refusal))];
             // The node may have closed the connection.
             let _ = wire.write_all(&net.shard, &mut parts, EXPLANATION_TIMEOUT).await;
         };
-        self.shard.spawn(answering).detach();
+        self.shard.spawn(responding).detach();
     }
 
     fn report_stranger(&self, peer: SocketAddr, stranger: Stranger) {

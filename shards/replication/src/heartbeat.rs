@@ -74,8 +74,8 @@ impl HeartbeatConnection {
                 continue;
             };
             match dialled {
-                Ok((wire, answer)) => {
-                    let (node, at, shards) = (peer.node(), wire.peer_addr(), answer.shards);
+                Ok((wire, response)) => {
+                    let (node, at, shards) = (peer.node(), wire.peer_addr(), response.shards);
                     add(&net.stats.connected, 1);
                     tracing::info!("connected to node {node} at {address} ({at})");
                     failures = FailureLog::default();
@@ -91,7 +91,7 @@ impl HeartbeatConnection {
                         outbox: &self.outbox,
                     };
                     let open = net.stats.open();
-                    let process = Process::new(&answer.identity, answer.incarnation);
+                    let process = Process::new(&response.identity, response.incarnation);
                     let ended = connection.run(&PongSink { net: &net, peer: &peer, process }).await;
                     drop(open);
                     net.round_trips.forget(node);
@@ -103,7 +103,7 @@ impl HeartbeatConnection {
                     add(&net.stats.failed, 1);
                     match error.is_refused_by_machine() {
                         true => net.update_liveness(&peer, Liveness::refused),
-                        false => net.update_liveness(&peer, Liveness::unanswered),
+                        false => net.update_liveness(&peer, Liveness::connect_failed),
                     }
                     failures.failed(net.shard.now(), peer.node(), &address, &error);
                 }

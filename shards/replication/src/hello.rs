@@ -1,4 +1,4 @@
-//! The messages of the handshake: a hello and its answer.
+//! The messages of the handshake: a hello and its response.
 //!
 //! Owns their layout (FORMAT.md, "Handshake") and recognises other protocols on the port. Both
 //! messages begin with a magic, a length and a checksum, and later versions may only append fields,
@@ -26,14 +26,14 @@ pub(crate) const LAST_RELEASE_FOR_OLDER_PEERS: &str = "0.7.0";
 pub(crate) const CLUSTER_NAME_MAX_BYTES: usize = 200;
 
 const HELLO_MAGIC: &[u8; 8] = b"CHRONODE";
-const ANSWER_MAGIC: &[u8; 8] = b"CHRONACK";
+const RESPONSE_MAGIC: &[u8; 8] = b"CHRONACK";
 /// Magic, length of the body, checksum.
 pub(crate) const PREAMBLE_BYTES: usize = 16;
-/// The longest body of a hello or an answer, of any version.
+/// The longest body of a hello or a response, of any version.
 pub(crate) const BODY_MAX_BYTES: usize = 1024;
 
 const HELLO_FIXED_BYTES: usize = 57;
-const ANSWER_FIXED_BYTES: usize = 45;
+const RESPONSE_FIXED_BYTES: usize = 45;
 // Every version must be able to read what this version writes.
 const _: () = assert!(HELLO_FIXED_BYTES + CLUSTER_NAME_MAX_BYTES + 8 <= BODY_MAX_BYTES);
 const _: () = assert!(CLUSTER_NAME_MAX_BYTES <= u8::MAX as usize);
@@ -45,7 +45,7 @@ const FLAG_HAS_CLUSTER: u8 = 1;
 pub enum Purpose {
     /// Requests of nodes that may not belong to a cluster yet.
     Founding = 1,
-    /// Appends in one direction, their answers in the other.
+    /// Appends in one direction, their responses in the other.
     Raft = 2,
     /// Heartbeats, votes, notices.
     Heartbeat = 3,
@@ -94,9 +94,9 @@ pub struct Hello {
     pub incarnation: u64,
 }
 
-/// The answer to a hello.
+/// The response to a hello.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// The protocol version to use, or the reason of the refusal.
     pub verdict: Result<u16, Refusal>,
     /// With [`Refusal::Version`], the lowest version that the sender accepts; 0 from release 26be897.
@@ -120,14 +120,14 @@ pub enum HelloError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Message {
     Hello,
-    Answer,
+    Response,
 }
 
 impl Message {
     const fn magic(self) -> &'static [u8; 8] {
         match self {
             Message::Hello => HELLO_MAGIC,
-            Message::Answer => ANSWER_MAGIC,
+            Message::Response => RESPONSE_MAGIC,
         }
     }
 
@@ -218,9 +218,9 @@ impl Hello {
     }
 }
 
-impl Answer {
+impl Response {
     pub fn encode(&self) -> Bytes {
-        let mut body = BytesMut::with_capacity(ANSWER_FIXED_BYTES + CLUSTER_NAME_MAX_BYTES);
+        let mut body = BytesMut::with_capacity(RESPONSE_FIXED_BYTES + CLUSTER_NAME_MAX_BYTES);
         body.put_u16_le(self.verdict.unwrap_or(self.demanded));
         body.put_u16_le(self.verdict.err().map_or(0, |refusal| refusal as u16));
         body.put_u8(0);
@@ -229,12 +229,12 @@ impl Answer {
         body.put_i32_le(self.identity.node.0);
         put_identity(&mut body, &self.identity);
         body.put_u64_le(self.incarnation);
-        Message::Answer.seal(&body)
+        Message::Response.seal(&body)
     }
 
-    pub fn decode(message: &[u8]) -> Result<Answer, HelloError> {
-        let mut body = Message::Answer.open(message)?;
-        if body.len() < ANSWER_FIXED_BYTES {
+    pub fn decode(message: &[u8]) -> Result<Response, HelloError> {
+        let mut body = Message::Response.open(message)?;
+        if body.len() < RESPONSE_FIXED_BYTES {
             return Err(HelloError::Malformed);
         }
         let (version, refusal) = (body.get_u16_le(), body.get_u16_le());
@@ -253,7 +253,7 @@ impl Answer {
         }
         let demanded = if verdict.is_err() { version } else { 0 };
         let incarnation = body.try_get_u64_le().unwrap_or(0);
-        Ok(Answer { verdict, demanded, shards, identity, incarnation })
+        Ok(Response { verdict, demanded, shards, identity, incarnation })
     }
 }
 

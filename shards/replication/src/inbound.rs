@@ -2,7 +2,7 @@
 //!
 //! A node has one connection per purpose and shard of its own. A new one replaces the old one,
 //! which may be dead without this node having noticed. Messages that arrive go to the groups, to
-//! the broker, or to the shard for which they are meant. Answers to appends are sent on the
+//! the broker, or to the shard for which they are meant. Responses to appends are sent on the
 //! connection that brought the appends, where no append of this node can delay them.
 //!
 //! A process opens all its connections with TLS, or all without. So where a node has one with TLS,
@@ -207,8 +207,8 @@ impl Inner {
         let _open = self.stats.open();
         add(&self.stats.accepted, 1);
         let limits = &self.config.limits;
-        let mut answer = vec![self.answer(Ok(version))];
-        if wire.write_all(&self.shard, &mut answer, limits.handshake).await.is_ok() {
+        let mut response = vec![self.respond(Ok(version))];
+        if wire.write_all(&self.shard, &mut response, limits.handshake).await.is_ok() {
             let purpose = hello.purpose;
             let peer = self.peer(hello.identity.node);
             let connection = Connection {
@@ -280,12 +280,13 @@ impl Inner {
         Ok(())
     }
 
-    /// Sends the answer to an append on the connection that brought the append.
-    pub(crate) fn send_answer(&self, node: NodeId, group: GroupId, message: &Message) {
+    /// Sends the response to an append on the connection that brought the append.
+    pub(crate) fn send_response(&self, node: NodeId, group: GroupId, message: &Message) {
         let Some(outbox) = self.inbound.of_group(node, group) else {
-            let answer = ShardMessage::Answer { node, group, message: Box::new(message.clone()) };
+            let response =
+                ShardMessage::Response { node, group, message: Box::new(message.clone()) };
             let relay = self.relay_of_appends(node, group);
-            if !relay.is_some_and(|relay| self.shard_queues.send(relay, answer)) {
+            if !relay.is_some_and(|relay| self.shard_queues.send(relay, response)) {
                 self.stats.dropped(Loss::Disconnected);
             }
             return;
@@ -312,7 +313,7 @@ struct InboundSink<'a> {
     process: Process,
     peer: Option<&'a PeerView>,
     outbox: &'a Rc<Outbox>,
-    /// Requests that are being answered.
+    /// Requests that are being handled.
     running: Rc<Cell<u64>>,
     /// Notified when this is dropped.
     ended: Notify,
@@ -374,10 +375,10 @@ impl InboundSink<'_> {
         Ok(())
     }
 
-    /// Starts a task in which the broker answers a request.
+    /// Starts a task in which the broker responds to a request.
     fn request(&self, request: Request) -> Result<(), FrameError> {
         let limits = &self.net.config.limits;
-        let (calls_max, answer_max_bytes) = match self.purpose {
+        let (calls_max, response_max_bytes) = match self.purpose {
             Purpose::Bulk => (limits.bulk_calls_max, BULK_MAX_BYTES),
             Purpose::Founding => (1, FOUNDING_MAX_BYTES),
             _ => (limits.calls_max, CALL_MAX_BYTES),
@@ -388,11 +389,11 @@ impl InboundSink<'_> {
         }
         let Request { id, patience_ms, kind, body } = request;
         let (founding, from) = (&self.net.founding, &self.from);
-        let answering = match (self.purpose, self.net.member()) {
+        let responding = match (self.purpose, self.net.member()) {
             (Purpose::Founding, _) => {
                 let handshake =
                     crate::Handshake { has_tls: self.has_tls, format_level_max: self.version - 1 };
-                founding.answer(from, handshake, body)
+                founding.respond(from, handshake, body)
             }
             (_, Some(member)) if self.has_tls => {
                 member.handlers.call_over_tls(from.node, kind, body)
@@ -403,9 +404,9 @@ impl InboundSink<'_> {
         let patience = Duration::from_millis(patience_ms.into());
         let (shard, outbox) = (self.net.shard.clone(), Rc::clone(self.outbox));
         let running = Running::new(&self.running);
-        let answer = async move {
-            let (status, body) = match shard.timeout(patience, answering).await {
-                Ok(Some(body)) if body.len() <= answer_max_bytes => (Status::Answered, body),
+        let reply = async move {
+            let (status, body) = match shard.timeout(patience, responding).await {
+                Ok(Some(body)) if body.len() <= response_max_bytes => (Status::Ok, body),
                 Ok(Some(_)) => (Status::Long, Bytes::new()),
                 Ok(None) => (Status::Refused, Bytes::new()),
                 Err(rt::Elapsed) => (Status::Late, Bytes::new()),
@@ -414,7 +415,7 @@ impl InboundSink<'_> {
             outbox.push_when_room(QueuedFrame::new(Kind::Response, response, Sender::Nobody)).await;
             drop(running);
         };
-        self.spawn(answer);
+        self.spawn(reply);
         Ok(())
     }
 

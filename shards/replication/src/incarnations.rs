@@ -2,7 +2,7 @@
 //!
 //! Each process draws a random *incarnation* and sends it in every handshake. While one incarnation of a peer is up,
 //! another one has to wait: it is either a restart, whose predecessor will fall silent, or a copy. It is a copy if
-//! the first one answers a ping that was sent after both existed. Shared by all shards.
+//! the first one responds to a ping that was sent after both existed. Shared by all shards.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,7 +43,7 @@ pub(crate) struct Incarnations {
 /// The process from which the last heartbeat of a peer came.
 struct Current {
     process: Process,
-    /// When this node sent the latest ping that the process has answered.
+    /// When this node sent the latest ping to which the process has responded.
     pinged: Option<Instant>,
     /// Another incarnation, and when it first tried to connect.
     rival: Option<(u64, Instant)>,
@@ -55,7 +55,7 @@ impl Incarnations {
         Incarnations { own, peers: Arc::default() }
     }
 
-    /// A heartbeat has arrived. If it answers a ping, `pinged` is when that was sent.
+    /// A heartbeat has arrived. If it responds to a ping, `pinged` is when that was sent.
     pub(crate) fn heard(&self, process: Process, pinged: Option<Instant>) {
         let mut peers = self.peers();
         match peers.get_mut(&process.node).filter(|current| current.process == process) {
@@ -107,8 +107,8 @@ impl Inner {
 }
 
 impl Network {
-    /// Whether a peer has answered a ping that was sent after `since`, which proves that it was running then.
-    pub fn has_answered_since(&self, node: NodeId, since: Instant) -> bool {
+    /// Whether a peer has responded to a ping that was sent after `since`, which proves that it was running then.
+    pub fn has_responded_since(&self, node: NodeId, since: Instant) -> bool {
         self.inner.incarnations.peers().get(&node).is_some_and(|it| it.pinged > Some(since))
     }
 }

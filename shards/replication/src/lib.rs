@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | founding  | one per request | before the cluster exists |
 //! | heartbeat | one, always | heartbeats, votes, notices; shows whether the peer is up |
-//! | raft      | one per pair of shards with common groups, but see `relays.rs` | appends, and their answers in the other direction |
+//! | raft      | one per pair of shards with common groups, but see `relays.rs` | appends, and their responses in the other direction |
 //! | call, bulk | the same | requests; those that transfer much data have a separate connection |
 //!
 //! Every queue has a limit, and a connection that is too slow loses messages: Raft sends them

@@ -93,8 +93,8 @@ impl Link {
                         outbox: &self.outbox,
                     };
                     let open = net.stats.open();
-                    let answers = AnswerSink { net: &net, link: &self, peer: &peer };
-                    let ended = connection.run(&answers).await;
+                    let responses = ResponseSink { net: &net, link: &self, peer: &peer };
+                    let ended = connection.run(&responses).await;
                     drop(open);
                     tracing::debug!(peer = %peer.node(), purpose = self.purpose.name(), "{ended}");
                     pause.worked_for(net.shard.now() - since);
@@ -277,18 +277,18 @@ impl Inner {
 }
 
 /// Receives what comes back on a connection that this node has opened.
-struct AnswerSink<'a> {
+struct ResponseSink<'a> {
     net: &'a Rc<Inner>,
     link: &'a Link,
     peer: &'a PeerView,
 }
 
-impl Sink for AnswerSink<'_> {
+impl Sink for ResponseSink<'_> {
     fn take(&self, kind: Kind, body: Bytes) -> Result<(), FrameError> {
         match kind {
             Kind::Raft => self.net.receive_raft(self.peer.node(), body),
             Kind::Response => {
-                self.link.calls.answered(Response::decode(body)?);
+                self.link.calls.on_response(Response::decode(body)?);
                 Ok(())
             }
             _ => Err(FrameError::Misplaced(kind)),

@@ -59,7 +59,7 @@ impl Liveness {
     }
 
     /// An attempt to connect has failed in another way than by a refusal. A process that had ended may run again.
-    pub(crate) fn unanswered(&mut self) -> Option<PeerChange> {
+    pub(crate) fn connect_failed(&mut self) -> Option<PeerChange> {
         match self.state {
             State::Stopped => self.turn(State::Silent, PeerChange::Silent),
             _ => None,
@@ -113,8 +113,8 @@ mod tests {
         assert_eq!(peer.look(at(21_500), false), Some(PeerChange::Silent));
         assert_eq!(peer.refused(), Some(PeerChange::Refused), "its process has ended now");
         assert_eq!(peer.look(at(30_000), false), None);
-        assert_eq!(peer.unanswered(), Some(PeerChange::Silent), "it may have started again");
-        assert_eq!(peer.unanswered(), None);
+        assert_eq!(peer.connect_failed(), Some(PeerChange::Silent), "it may have started again");
+        assert_eq!(peer.connect_failed(), None);
         let mut never = Liveness::new(at(0), Duration::from_millis(1500));
         assert_eq!(never.refused(), Some(PeerChange::Refused));
     }

@@ -77,7 +77,7 @@ pub(crate) struct Member {
 
 impl Network {
     /// Listens on the Raft port. Until [`Network::serve`] is called, only founding requests are
-    /// answered. Must be called once, on every shard of the node.
+    /// responded. Must be called once, on every shard of the node.
     ///
     /// # Panics
     /// If the shard has a network already, or the cluster's name is not valid ([`is_name`]).
@@ -266,8 +266,8 @@ impl Inner {
     fn take_shard_message(self: &Rc<Inner>, message: ShardMessage) {
         match message {
             ShardMessage::Call(start) => start(self),
-            ShardMessage::Answer { node, group, message } => {
-                self.send_answer(node, group, &message)
+            ShardMessage::Response { node, group, message } => {
+                self.send_response(node, group, &message)
             }
             ShardMessage::Connection(connection) => {
                 let (parked, hello) = *connection;

@@ -1,8 +1,8 @@
 //! Sends the Raft messages of this shard's groups to the other nodes.
 //!
 //! Appends go to the shard of the peer that has the group, or to a relay (`relays.rs`).
-//! Their answers return on the
-//! connection that brought the appends. Heartbeats, votes and their answers are collected, so that
+//! Their responses return on the
+//! connection that brought the appends. Heartbeats, votes and their responses are collected, so that
 //! all groups of a turn share one frame per peer. On each of these routes the messages of a group
 //! stay in order.
 
@@ -27,7 +27,7 @@ const BEATS_TOGETHER_BYTES: usize = 1 << 20;
 
 enum Route {
     Append,
-    Answer,
+    Response,
     Heartbeat,
 }
 
@@ -38,7 +38,7 @@ impl Route {
         let is_empty = || message.index == 0 && !message.reject && message.context.is_empty();
         match MessageType::try_from(message.msg_type) {
             Ok(MessageType::MsgAppend | MessageType::MsgSnapshot) => Route::Append,
-            Ok(MessageType::MsgAppendResponse) if !is_empty() => Route::Answer,
+            Ok(MessageType::MsgAppendResponse) if !is_empty() => Route::Response,
             _ => Route::Heartbeat,
         }
     }
@@ -61,7 +61,7 @@ impl Outbound for Network {
                     Some(link) => link.append(net, outgoing),
                     None => net.lost_append(&outgoing, Loss::Disconnected),
                 },
-                Route::Answer => net.send_answer(peer.node(), group, &outgoing.message),
+                Route::Response => net.send_response(peer.node(), group, &outgoing.message),
                 Route::Heartbeat => {
                     let collected = beats.entry(peer.node()).or_default();
                     transport::encode_head(group, &outgoing.message, 0, collected);
@@ -88,8 +88,8 @@ impl Outbound for Network {
             Route::Append => self
                 .link_of_appends(&peer, group)
                 .is_some_and(|link| link.append_at_once(RaftMessage { group, message, payloads })),
-            Route::Answer => {
-                net.send_answer(peer.node(), group, message);
+            Route::Response => {
+                net.send_response(peer.node(), group, message);
                 true
             }
             Route::Heartbeat => false,

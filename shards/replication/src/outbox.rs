@@ -49,7 +49,7 @@ pub(crate) struct Outbox {
     open: RefCell<RaftFrame>,
     held_bytes: Cell<usize>,
     max_bytes: usize,
-    /// The last ping that has not been answered. The answer is sent before all queued frames.
+    /// The last ping that has had no response. The response is sent before all queued frames.
     pong: Cell<Option<[u8; 8]>>,
     /// Notified when there is something to write.
     filled: Notify,
@@ -135,7 +135,7 @@ impl Outbox {
         }
     }
 
-    pub(crate) fn answer_ping(&self, ping: [u8; 8]) {
+    pub(crate) fn respond_to_ping(&self, ping: [u8; 8]) {
         self.pong.set(Some(ping));
         self.filled.notify_one();
     }

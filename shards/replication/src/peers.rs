@@ -31,7 +31,7 @@ pub struct Peer {
     pub address: String,
 }
 
-/// Where a peer has answered, and how many shards it has.
+/// Where a peer has responded, and how many shards it has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reached {
     pub(crate) at: SocketAddr,
@@ -99,18 +99,18 @@ impl PeerView {
         self.removed.get() || self.last_change.get().is_some_and(PeerChange::is_dead)
     }
 
-    /// Where the peer has answered, unless it is gone.
+    /// Where the peer has responded, unless it is gone.
     pub(crate) fn reached_now(&self) -> Option<Reached> {
         self.reached.get().filter(|_| !self.is_gone())
     }
 
-    /// Whether it calls from elsewhere than where it has answered last.
+    /// Whether it calls from elsewhere than where it has responded last.
     pub(crate) fn has_moved(&self) -> bool {
         let reached = self.reached.get().map(|reached| reached.at.ip().to_canonical());
         self.caller.get().zip(reached).is_some_and(|(caller, reached)| caller != reached)
     }
 
-    /// Waits until the peer has answered.
+    /// Waits until the peer has responded.
     pub(crate) async fn reached(&self) -> Reached {
         loop {
             let changed = self.changed.notified();

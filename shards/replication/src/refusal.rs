@@ -199,7 +199,7 @@ impl fmt::Display for Cluster<'_> {
     }
 }
 
-/// Who connects to the Raft port, or answers at the address of one, without speaking its protocol.
+/// Who connects to the Raft port, or responds at the address of one, without speaking its protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stranger {
     Http,

@@ -34,7 +34,7 @@ pub(crate) enum ShardMessage {
     /// A call, for the shard that makes it.
     Call(StartCall),
     /// The response to an append, for the shard that has relayed the append.
-    Answer {
+    Response {
         node: NodeId,
         group: GroupId,
         message: Box<raft::eraftpb::Message>,
@@ -63,7 +63,7 @@ pub(crate) enum ShardMessage {
     },
     /// The list of peers has changed.
     Peers(Arc<Vec<Peer>>),
-    /// A peer has answered at this address; `shards` is how many it has.
+    /// A peer has responded at this address; `shards` is how many it has.
     Reached {
         node: NodeId,
         at: SocketAddr,
@@ -87,7 +87,7 @@ impl ShardMessage {
         matches!(
             self,
             ShardMessage::Beats { .. }
-                | ShardMessage::Answer { .. }
+                | ShardMessage::Response { .. }
                 | ShardMessage::Notify { .. }
                 | ShardMessage::Raft { .. }
                 | ShardMessage::Notified { .. }

@@ -24,7 +24,7 @@ const BUSY_READ_BYTES: usize = 256 << 10;
 
 /// The first byte that a TLS client sends. No hello begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// The fatal alert access_denied. Unlike an answer to a hello, it tells a stranger nothing about this node.
+/// The fatal alert access_denied. Unlike a response to a hello, it tells a stranger nothing about this node.
 pub(crate) const TLS_IS_REQUIRED: &[u8] = &[0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 0x31];
 
 pub(crate) struct Wire(Transport);
@@ -217,8 +217,8 @@ impl Reader {
     }
 }
 
-/// Reads a message of the handshake. Nothing may follow it, since the other side must wait for an
-/// answer. On failure, `buffer` contains the bytes that have arrived.
+/// Reads a message of the handshake. Nothing may follow it, since the other side must wait for a
+/// response. On failure, `buffer` contains the bytes that have arrived.
 pub(crate) async fn read_handshake(
     wire: &Wire,
     message: Message,

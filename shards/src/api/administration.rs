@@ -4,14 +4,18 @@
 //! requests. Runs on the shard of the connection.
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use net::{Answer, ConnectionContext, LocalFuture, Request};
+use net::{ConnectionContext, LocalFuture, Request, Response};
 
 use super::security::delegation_tokens as tokens;
 use super::{cluster, configs, security, topics, Admin};
 use crate::shard::Broker;
 
 /// Handles a request that no other table has.
-pub(super) fn answer(broker: Broker, request: Request, body: RequestKind) -> LocalFuture<Answer> {
+pub(super) fn respond(
+    broker: Broker,
+    request: Request,
+    body: RequestKind,
+) -> LocalFuture<Response> {
     Box::pin(async move {
         if tokens::is_served(request.api_key) && request.context.is_authenticated() {
             return tokens::handle(broker, request, body).await;
@@ -29,17 +33,17 @@ pub(super) fn answer(broker: Broker, request: Request, body: RequestKind) -> Loc
             _ => None,
         };
         if let Some(response) = response {
-            return Answer::Message(response);
+            return Response::Message(response);
         }
-        match answer_of_administration(&broker, &request.context, request.version, body).await {
-            Ok(response) => Answer::Message(response),
-            Err(_) => Answer::Close { reason: "every API in the registry has a handler" },
+        match respond_to_administration(&broker, &request.context, request.version, body).await {
+            Ok(response) => Response::Message(response),
+            Err(_) => Response::Close { reason: "every API in the registry has a handler" },
         }
     })
 }
 
 /// Returns the body if the request is not one of this table.
-pub(crate) async fn answer_of_administration<A: Admin>(
+pub(crate) async fn respond_to_administration<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     version: i16,
@@ -80,7 +84,7 @@ pub(crate) async fn answer_of_administration<A: Admin>(
         Q::UpdateFeatures(q) => {
             R::UpdateFeatures(cluster::update_features::carry_out(admin, version, &q).await)
         }
-        other => match Box::pin(security::answer(admin, context, &other)).await {
+        other => match Box::pin(security::respond(admin, context, &other)).await {
             Some(response) => response,
             None => return Err(other),
         },

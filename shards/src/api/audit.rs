@@ -83,8 +83,8 @@ impl Changes {
                 self.entry(&key, &details).settle(code);
             }
         };
-        answered_of_topics(response, &mut note);
-        answered_of_others(response, &mut note);
+        results_of_topics(response, &mut note);
+        results_of_others(response, &mut note);
         if matches!(response, ResponseKind::OffsetCommit(_)) && !self.asked.is_empty() {
             // A refused commit covers no later one.
             self.context.audited_commit.take();
@@ -357,7 +357,7 @@ fn asked_of_groups<'a>(
     None
 }
 
-fn answered_of_topics(response: &ResponseKind, note: &mut Tell<'_>) {
+fn results_of_topics(response: &ResponseKind, note: &mut Tell<'_>) {
     use ResponseKind as R;
     macro_rules! partitions {
         ($topics:expr) => {
@@ -436,7 +436,7 @@ fn refused_by_rules(response: &ResponseKind, mut deny: impl FnMut(Key, &str)) {
     }
 }
 
-fn answered_of_others(response: &ResponseKind, note: &mut Tell<'_>) {
+fn results_of_others(response: &ResponseKind, note: &mut Tell<'_>) {
     use ResponseKind as R;
     let nameless = &StrBytes::default();
     macro_rules! resources {

@@ -95,7 +95,7 @@ impl Admin for Broker {
         let submitting = Broker::submit_for(self, origin, command);
         let submitted = self.shard().timeout(timeout, submitting).await;
         let outcome = submitted.unwrap_or(Err(SubmitError::TimedOut))?;
-        // The partitions exist, so the client must get its answer even if no leader is elected.
+        // The partitions exist, so the client must get its response even if no leader is elected.
         let patience = (until.saturating_since(self.shard().now()) / 2).min(ELECTION_PATIENCE);
         let _ = self.shard().timeout(patience, first_leaders(self, &before, &growing)).await;
         // An operator who has cordoned this node expects the next request to avoid it.

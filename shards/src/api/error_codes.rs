@@ -1,12 +1,12 @@
-//! The error codes within an answer, for the metrics of this broker.
+//! The error codes within a response, for the metrics of this broker.
 //!
-//! One table over the answers of all APIs that are served as messages; The handlers of Produce and
-//! Fetch encode their answers and count errors themselves. Every code is counted once for each item
+//! One table over the responses of all APIs that are served as messages; The handlers of Produce and
+//! Fetch encode their responses and count errors themselves. Every code is counted once for each item
 //! that failed, as in Kafka: a ListOffsets that fails for two partitions has two errors.
 
 use kafka_protocol::messages::ResponseKind;
 
-/// Calls `note` with every code of the answer that is not 0.
+/// Calls `note` with every code of the response that is not 0.
 pub(crate) fn each(response: &ResponseKind, note: &mut impl FnMut(i16)) {
     let mut note = |code: i16| {
         if code != 0 {
@@ -20,7 +20,7 @@ pub(crate) fn each(response: &ResponseKind, note: &mut impl FnMut(i16)) {
     of_things(response, &mut note);
 }
 
-/// The code that stands at the top of an answer.
+/// The code that stands at the top of a response.
 fn of_the_whole(response: &ResponseKind) -> Option<i16> {
     use ResponseKind as R;
     Some(match response {

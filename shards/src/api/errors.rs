@@ -75,7 +75,7 @@ impl From<MetaError> for Refusal {
             E::BadAssignment { .. } | E::UnknownBroker(_) => ErrorCode::InvalidReplicaAssignment,
             E::PartitionCountChanged { .. } => ErrorCode::InvalidPartitions,
             E::BrokerIdTaken { .. } => ErrorCode::DuplicateBrokerRegistration,
-            E::FeatureLevel { .. } | E::LevelFalls { .. } | E::TooOld { .. } | E::Unanswered(_) => {
+            E::FeatureLevel { .. } | E::LevelFalls { .. } | E::TooOld { .. } | E::NoResponse(_) => {
                 ErrorCode::InvalidUpdateVersion
             }
             E::NeedsLevel { .. } => ErrorCode::UnsupportedVersion,

@@ -1,5 +1,5 @@
 //! The handlers of Kafka's APIs, one file each. A handler checks a decoded request, sends it to the
-//! shards that own the data, joins their answers, and maps errors to codes.
+//! shards that own the data, joins their responses, and maps errors to codes.
 //!
 //! Handlers have no state. What they need from the broker is defined by small traits ([`Admin`] for
 //! metadata and administration), so that tests run them without a broker. Handlers run on the shard
@@ -7,7 +7,6 @@
 
 pub mod admin;
 pub(crate) mod administration;
-mod answer_memory;
 pub mod audit;
 mod authorization;
 pub(crate) mod broker;
@@ -21,6 +20,7 @@ mod items;
 mod names;
 pub(crate) mod quotas;
 pub mod records;
+mod response_memory;
 pub(crate) mod scatter;
 pub mod security;
 pub(crate) mod share;
@@ -32,7 +32,7 @@ pub mod topics;
 pub mod transactions;
 
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
-pub(crate) use authorization::answer;
+pub(crate) use authorization::respond;
 pub use authorization::{explain, Explanation, Question};
 pub use authorization::{visible_topics, Caller};
 

@@ -23,7 +23,7 @@ pub(super) fn check_topic_name(name: &str) -> Result<(), Refusal> {
     } else if name == "." || name == ".." {
         format!("'{name}' is not allowed")
     } else if name.len() > NAME_MAX_BYTES {
-        // An answer may repeat this for each partition.
+        // A response may repeat this for each partition.
         format!(
             "the length of '{name:.400}' is longer than the max allowed length {NAME_MAX_BYTES}"
         )

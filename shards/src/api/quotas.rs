@@ -1,7 +1,7 @@
 //! Enforces quotas (KIP-13, KIP-124,  KIP-219, KIP-599, KIP-612). They hold for each broker, also for super users.
 //!
 //! Each quota is a token bucket that all shards share, behind a lock that only clients with a quota
-//! take. A client that overdraws its bucket is answered at once with the time that repays the debt, and
+//! take. A client that overdraws its bucket gets a response at once with the time that repays the debt, and
 //! its connection starts no request for that time. A Fetch gets no records while there is a debt.
 //!
 //! These buckets are no [`rt::RateLimiter`], which keeps a debt as time. As in Kafka, a quota keeps what was
@@ -23,7 +23,7 @@ use metadata::access::QuotaName::{self, Absent, Exact};
 use metadata::access::{QuotaEntity, Rate};
 use metadata::{Image, TopicId};
 use net::{
-    Answer, ApiKey, ConnectionContext, ErrorCode, LocalFuture, Request, RequestKind, ResponseKind,
+    ApiKey, ConnectionContext, ErrorCode, LocalFuture, Request, RequestKind, Response, ResponseKind,
 };
 use rt::Instant;
 use uuid::Uuid;
@@ -38,7 +38,7 @@ const BUCKETS_MAX: usize = 50_000;
 const NAME_MAX_CHARS: usize = 255;
 /// How often full buckets are forgotten.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// What each request is charged for reading, decoding and answering it, which are not timed.
+/// What each request is charged for reading and decoding it and for its response, which are not timed.
 const REQUEST_OVERHEAD: Duration = Duration::from_micros(20);
 /// As in Kafka, so that heartbeats still arrive.
 const REQUEST_THROTTLE_MAX_MS: i32 = 1000;
@@ -213,40 +213,40 @@ fn of_address(broker: &Broker, address: IpAddr) -> Option<Quota> {
 pub(super) fn charge_time(
     broker: Broker,
     request: Request,
-    handle: impl FnOnce(Broker, Request) -> LocalFuture<Answer>,
-) -> LocalFuture<Answer> {
+    handle: impl FnOnce(Broker, Request) -> LocalFuture<Response>,
+) -> LocalFuture<Response> {
     let Some(quota) = Quota::of(&broker, &request, Rate::RequestTime) else {
         return handle(broker, request);
     };
     let (shard, context) = (broker.shard().clone(), request.context.clone());
     let begins_with_throttle = request.api_key == ApiKey::Metadata && request.version >= 3;
     let begin = shard.now();
-    let mut answering = handle(broker, request);
+    let mut responding = handle(broker, request);
     let mut used = REQUEST_OVERHEAD + shard.now().saturating_since(begin);
     Box::pin(std::future::poll_fn(move |task| {
         let begin = shard.now();
-        let polled = answering.as_mut().poll(task);
+        let polled = responding.as_mut().poll(task);
         used += shard.now().saturating_since(begin);
-        polled.map(|mut answer| {
+        polled.map(|mut response| {
             quota.add(used.as_secs_f64() * 100.0);
             let ms = quota.charge(&context, 0);
-            match &mut answer {
-                Answer::Encoded(parts) if begins_with_throttle => {
+            match &mut response {
+                Response::Encoded(parts) if begins_with_throttle => {
                     parts[0] = [&ms.to_be_bytes(), &parts[0][4..]].concat().into();
                 }
-                answer => raise_throttle_time(answer, ms),
+                response => raise_throttle_time(response, ms),
             }
-            answer
+            response
         })
     }))
 }
 
 /// For the APIs that applications send all the time. Other requests are delayed without notice.
-fn raise_throttle_time(answer: &mut Answer, ms: i32) {
+fn raise_throttle_time(response: &mut Response, ms: i32) {
     macro_rules! raise {
         ($($api:ident)*) => {
-            match answer {
-                $(Answer::Message(ResponseKind::$api(r)) => r.throttle_time_ms = r.throttle_time_ms.max(ms),)*
+            match response {
+                $(Response::Message(ResponseKind::$api(r)) => r.throttle_time_ms = r.throttle_time_ms.max(ms),)*
                 _ => {}
             }
         };
@@ -260,15 +260,15 @@ fn raise_throttle_time(answer: &mut Answer, ms: i32) {
 
 /// Starts to handle a request, and charges the partitions that it creates or deletes. They are
 /// charged first, so that other connections see the debt at once. Refused partitions are refunded.
-pub(super) fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<Answer> {
+pub(super) fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<Response> {
     let strict_since = match request.api_key {
         ApiKey::CreateTopics => 6,
         ApiKey::DeleteTopics => 5,
         ApiKey::CreatePartitions => 3,
-        _ => return table::answer(broker, request),
+        _ => return table::respond(broker, request),
     };
     let Some(quota) = Quota::of(&broker, &request, Rate::Mutations) else {
-        return table::answer(broker, request);
+        return table::respond(broker, request);
     };
     let is_strict = request.version >= strict_since;
     Box::pin(async move {
@@ -282,16 +282,16 @@ pub(super) fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<
             }
             asked.values().sum()
         });
-        let mut answer = match is_refused.then(|| refusal(&request.body)).flatten() {
-            Some(response) => Answer::Message(response),
-            None => table::answer(broker.clone(), request).await,
+        let mut reply = match is_refused.then(|| refusal(&request.body)).flatten() {
+            Some(response) => Response::Message(response),
+            None => table::respond(broker.clone(), request).await,
         };
-        if let Some(throttle_ms) = settle(&mut answer, &before, &mut asked) {
+        if let Some(throttle_ms) = settle(&mut reply, &before, &mut asked) {
             quota.add(-asked.values().sum::<f64>());
             // A client of a strict version learns of its debt when its next request is refused.
             *throttle_ms = if is_refused || !is_strict { quota.charge(&context, 0) } else { 0 };
         }
-        answer
+        reply
     })
 }
 
@@ -318,10 +318,10 @@ fn asked_mutations(broker: &Broker, image: &Image, body: &RequestKind) -> BTreeM
     counts.into_iter().map(|(name, count)| (name.to_owned(), count as f64)).collect()
 }
 
-/// Leaves in `asked` only the topics that have certainly not changed. Returns the answer's field
+/// Leaves in `asked` only the topics that have certainly not changed. Returns the response's field
 /// for the throttle time.
 fn settle<'a>(
-    answer: &'a mut Answer,
+    reply: &'a mut Response,
     before: &Image,
     asked: &mut BTreeMap<String, f64>,
 ) -> Option<&'a mut i32> {
@@ -331,7 +331,7 @@ fn settle<'a>(
             asked.remove(name);
         }
     };
-    let Answer::Message(response) = answer else { return None };
+    let Response::Message(response) = reply else { return None };
     match response {
         ResponseKind::CreateTopics(r) => {
             r.topics.iter().for_each(|it| note(it.error_code, &it.name));

@@ -1,7 +1,7 @@
-//! Splitting a request by the shards that own its partitions, and joining their answers.
+//! Splitting a request by the shards that own its partitions, and joining their responses.
 //!
 //! The slots of a request are its partitions in request order. For each slot, a handler either sets
-//! the answer at once or sends a request to the owning shard.
+//! the response at once or sends a request to the owning shard.
 
 use std::future::Future;
 
@@ -21,7 +21,7 @@ pub(crate) struct Ask<A> {
     pub what: A,
 }
 
-/// The slots of one request, with their answers or the requests to be sent.
+/// The slots of one request, with their responses or the requests to be sent.
 pub(crate) struct Scatter<A, T> {
     asks: Vec<(ShardId, Vec<Ask<A>>)>,
     found: Vec<Option<T>>,
@@ -34,8 +34,8 @@ impl<A, T> Default for Scatter<A, T> {
 }
 
 impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
-    /// Adds a slot that has its answer already.
-    pub(crate) fn answer(&mut self, found: T) {
+    /// Adds a slot that has its response already.
+    pub(crate) fn add_response(&mut self, found: T) {
         self.found.push(Some(found));
     }
 
@@ -60,7 +60,7 @@ impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
     }
 
     /// Sends the requests to all shards. Their order is fixed when this returns; the
-    /// future returns the answers of all slots in request order.
+    /// future returns the responses of all slots in request order.
     pub(crate) fn send<F, Fut>(
         self,
         broker: &Broker,

@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 };
 use metadata::access::Resource::{Group, Topic};
 use metadata::QUEUES_LEVEL;
-use net::{Answer, ApiKey, ErrorCode, Request, ResponseKind};
+use net::{ApiKey, ErrorCode, Request, Response, ResponseKind};
 
 use super::errors::Refusal;
 use super::groups::{
@@ -42,14 +42,14 @@ pub(crate) async fn heartbeat(
     broker: Broker,
     request: Request,
     body: StreamsGroupHeartbeatRequest,
-) -> Answer {
+) -> Response {
     let response = send_heartbeat(&broker, &request, body).await.unwrap_or_else(|refusal| {
         StreamsGroupHeartbeatResponse::default()
             .with_error_code(refusal.code.code())
             .with_error_message(refusal.message.map(wire))
             .with_status(Some(Vec::new()))
     });
-    Answer::Message(response.into())
+    Response::Message(response.into())
 }
 
 async fn send_heartbeat(
@@ -139,8 +139,8 @@ async fn create(broker: &Broker, request: &Request, topics: Vec<TopicInfo>) -> O
         context: request.context.clone(),
         ..*request
     };
-    let Answer::Message(ResponseKind::CreateTopics(created)) =
-        super::answer(broker.clone(), creation).await
+    let Response::Message(ResponseKind::CreateTopics(created)) =
+        super::respond(broker.clone(), creation).await
     else {
         return None;
     };
@@ -159,7 +159,7 @@ pub(crate) async fn describe(
     broker: Broker,
     request: Request,
     body: StreamsGroupDescribeRequest,
-) -> Answer {
+) -> Response {
     let mut response = StreamsGroupDescribeResponse::default();
     for group_id in IndexSet::<GroupId>::from_iter(body.group_ids) {
         let found = describe_one(&broker, &request, &group_id, body.include_authorized_operations);
@@ -174,7 +174,7 @@ pub(crate) async fn describe(
         };
         response.groups.push(described.with_group_id(group_id));
     }
-    Answer::Message(response.into())
+    Response::Message(response.into())
 }
 
 async fn describe_one(

@@ -1,4 +1,4 @@
-//! The one table of the APIs that this broker serves: which handler answers which request.
+//! The one table of the APIs that this broker serves: which handler serves which request.
 //!
 //! To add an API, add a line here, its versions in `net::registry`, what it needs in
 //! `authorization/table.rs`, and its file in one of the directories beside this one.
@@ -10,7 +10,7 @@ use std::future::Future;
 use std::rc::Rc;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use net::{Answer, ApiKey, ConnectionContext, LocalFuture, Request, StrBytes};
+use net::{ApiKey, ConnectionContext, LocalFuture, Request, Response, StrBytes};
 
 use super::groups::Groups;
 use super::{
@@ -20,7 +20,7 @@ use super::{
 use crate::shard::Broker;
 
 /// Starts to handle a request. The order of Produce requests is fixed as [`net::Service::call`] describes.
-pub(crate) fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
+pub(crate) fn respond(broker: Broker, mut request: Request) -> LocalFuture<Response> {
     let body = std::mem::replace(&mut request.body, RequestKind::ApiVersions(Default::default()));
     diagnosis::samples::note_request(broker.shard(), &request.context, &body);
     match body {
@@ -30,22 +30,26 @@ pub(crate) fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer
             Box::pin(share::fetch::handle(broker, request, body))
         }
         body => match audit::Changes::of(&broker, &request, &body) {
-            None => answer_as_message(broker, request, body),
+            None => respond_with_message(broker, request, body),
             Some(changes) => {
-                let answering = answer_as_message(broker, request, body);
+                let responding = respond_with_message(broker, request, body);
                 Box::pin(async move {
-                    let answer = answering.await;
-                    if let Answer::Message(response) = &answer {
+                    let reply = responding.await;
+                    if let Response::Message(response) = &reply {
                         changes.settle(response);
                     }
-                    answer
+                    reply
                 })
             }
         },
     }
 }
 
-fn answer_as_message(broker: Broker, request: Request, body: RequestKind) -> LocalFuture<Answer> {
+fn respond_with_message(
+    broker: Broker,
+    request: Request,
+    body: RequestKind,
+) -> LocalFuture<Response> {
     let key = (request.api_key, request.context.clone());
     match body {
         RequestKind::ListOffsets(body) => {
@@ -75,47 +79,47 @@ fn answer_as_message(broker: Broker, request: Request, body: RequestKind) -> Loc
     }
 }
 
-/// Counts the errors in the answer for the metrics.
+/// Counts the errors in the response for the metrics.
 fn counted(
     broker: Broker,
     (api, context): (ApiKey, Rc<ConnectionContext>),
-    answering: impl Future<Output = Answer> + 'static,
-) -> LocalFuture<Answer> {
+    responding: impl Future<Output = Response> + 'static,
+) -> LocalFuture<Response> {
     Box::pin(async move {
-        let answer = answering.await;
-        if let Answer::Message(response) = &answer {
+        let reply = responding.await;
+        if let Response::Message(response) = &reply {
             let mut note = |code| broker.stats().count_error(&context, api, code);
             error_codes::each(response, &mut note);
         }
-        answer
+        reply
     })
 }
 
 /// Everything else: groups, transactions, metadata and administration.
-async fn groups_and_admin(broker: Broker, request: Request, body: RequestKind) -> Answer {
+async fn groups_and_admin(broker: Broker, request: Request, body: RequestKind) -> Response {
     let (context, version) = (&request.context, request.version);
     let client_id = request.client_id.as_ref();
-    let body = match answer_of_groups(&broker, context, client_id, version, body).await {
-        Ok(response) => return Answer::Message(response),
+    let body = match respond_to_groups(&broker, context, client_id, version, body).await {
+        Ok(response) => return Response::Message(response),
         Err(body) => body,
     };
-    let body = match answer_of_transactions(&broker, context, version, body).await {
-        Ok(response) => return Answer::Message(response),
+    let body = match respond_to_transactions(&broker, context, version, body).await {
+        Ok(response) => return Response::Message(response),
         Err(body) => body,
     };
-    let body = match answer_of_metadata(&broker, context, version, body).await {
-        Ok(response) => return Answer::Message(response),
+    let body = match respond_to_metadata(&broker, context, version, body).await {
+        Ok(response) => return Response::Message(response),
         Err(body) => body,
     };
-    match Box::pin(share::answer(&broker, &request, body)).await {
-        Ok(response) => Answer::Message(response),
-        Err(body) => super::administration::answer(broker, request, body).await,
+    match Box::pin(share::respond(&broker, &request, body)).await {
+        Ok(response) => Response::Message(response),
+        Err(body) => super::administration::respond(broker, request, body).await,
     }
 }
 
 /// Handles a request for consumer groups; returns the body if it is another one. Heartbeats, joins
 /// and syncs take effect in the order of the requests.
-pub(crate) async fn answer_of_groups<G: Groups>(
+pub(crate) async fn respond_to_groups<G: Groups>(
     broker: &G,
     context: &ConnectionContext,
     client_id: Option<&StrBytes>,
@@ -155,7 +159,7 @@ pub(crate) async fn answer_of_groups<G: Groups>(
 }
 
 /// Handles a request for transactions; returns the body if it is another one.
-async fn answer_of_transactions(
+async fn respond_to_transactions(
     broker: &Broker,
     context: &ConnectionContext,
     version: i16,
@@ -188,7 +192,7 @@ async fn answer_of_transactions(
 }
 
 /// Handles a request that reads the metadata; returns the body if it is another one.
-pub(crate) async fn answer_of_metadata<A: Admin>(
+pub(crate) async fn respond_to_metadata<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     version: i16,

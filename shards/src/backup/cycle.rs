@@ -94,7 +94,7 @@ async fn cut(broker: &Broker, id: u64, all: &[NodeId]) -> Option<State> {
         if !resumes_early {
             take(Step::NoteRecords).await;
         }
-        // Also those that have answered too late.
+        // Also those that have responded too late.
         rt::join_all(all.iter().map(|node| calls::step(broker, *node, id, Step::Resume))).await;
         if resumes_early {
             take(Step::NoteRecords).await;
@@ -163,9 +163,9 @@ fn is_copied(topic: &Topic) -> bool {
 /// The node whose note counts: those that are silent are too few to have elected another leader.
 fn leader_of(partition: &Partition, standings: &BTreeMap<NodeId, Standings>) -> Option<NodeId> {
     let of = |node| Some((node, *standings.get(&node)?.replicas.get(&partition.group)?));
-    let answers = || partition.replicas.iter().filter_map(|replica| of(replica.node));
-    let (node, best) = answers().max_by_key(|(_, it)| (it.term, it.is_noted))?;
-    let silent = partition.replicas.len() - answers().count();
+    let responses = || partition.replicas.iter().filter_map(|replica| of(replica.node));
+    let (node, best) = responses().max_by_key(|(_, it)| (it.term, it.is_noted))?;
+    let silent = partition.replicas.len() - responses().count();
     (best.is_noted && silent < partition.needed_in_sync(0)).then_some(node)
 }
 

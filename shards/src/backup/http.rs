@@ -1,4 +1,4 @@
-//! The backup over HTTP. Any node answers.
+//! The backup over HTTP. Any node responds.
 //!
 //! ```text
 //! GET  /backup/status
@@ -14,7 +14,7 @@ use std::str::FromStr;
 
 use backup::format::{Quality, Summary};
 use backup::history;
-use net::{HttpAnswer, HttpRequest, LocalFuture};
+use net::{HttpRequest, HttpResponse, LocalFuture};
 use serde::Serialize;
 use serde_json::json;
 
@@ -62,16 +62,16 @@ async fn with_bucket<T: Serialize + Send + 'static>(
     respond: impl AsyncFnOnce(&Broker, &Bucket, Vec<(String, String)>) -> Result<T, Mistake>
         + Send
         + 'static,
-) -> HttpAnswer {
-    let answering = broker.call(META_SHARD, async move |broker| {
+) -> HttpResponse {
+    let responding = broker.call(META_SHARD, async move |broker| {
         let Some(bucket) = broker.bucket() else { return Ok(None) };
         let parameters = parameters::of(&request).map_err(|mistake| (400, mistake))?;
         respond(&broker, bucket, parameters).await.map(Some)
     });
-    match answering.await {
-        Ok(Some(answer)) => json(200, &json!(answer)),
-        Ok(None) => HttpAnswer::text(409, NO_BUCKET),
-        Err((status, text)) => HttpAnswer::text(status, format!("{}\n", net::text::line(&text))),
+    match responding.await {
+        Ok(Some(response)) => json(200, &json!(response)),
+        Ok(None) => HttpResponse::text(409, NO_BUCKET),
+        Err((status, text)) => HttpResponse::text(status, format!("{}\n", net::text::line(&text))),
     }
 }
 

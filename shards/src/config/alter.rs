@@ -115,7 +115,7 @@ fn combined(target: &Target<'_>, change: &Change, append: bool) -> Result<String
         list.retain(|element| !given.contains(element));
     }
     let list = list.join(",");
-    // An answer could not show a longer one.
+    // A response could not show a longer one.
     if append && list.len() > i16::MAX as usize {
         return Err(ConfigError::TooLong(name.to_owned()));
     }

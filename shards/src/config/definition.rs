@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use super::error::ConfigError;
 
-/// Kafka's types of values; the number is the one in DescribeConfigs answers.
+/// Kafka's types of values; the number is the one in DescribeConfigs responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Type {

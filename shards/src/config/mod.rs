@@ -2,7 +2,7 @@
 //!
 //! Four kinds of resource: topics ([`topic`]), brokers ([`broker`]), groups ([`group`]) and client
 //! metrics ([`client_metrics`]). Each has one table of [`Definition`]s; from it come validation,
-//! Describe's answers, the typed values that the broker works with ([`TopicConfig`],
+//! Describe's responses, the typed values that the broker works with ([`TopicConfig`],
 //! [`BrokerConfig`]), the options of the configuration file that are Kafka's ([`file_option()`]) and
 //! `docs/reference/kafka-configs.md`, a golden file that also says which configurations have no effect
 //! here. What was set lives in `__meta` ([`metadata`]); nothing here keeps state. Pure functions, any

@@ -43,7 +43,7 @@ pub enum Bootstrap {
     /// Not at all.
     #[default]
     No,
-    /// At once, unless a node at one of the addresses in `join` has a cluster, or does not answer.
+    /// At once, unless a node at one of the addresses in `join` has a cluster, or does not respond.
     Alone,
     /// When an operator asks for it. The only one that a node with a list of peers can have too.
     Manual,
@@ -58,7 +58,7 @@ pub struct ClusterOptions {
     /// list only itself.
     pub peers: Vec<PeerOptions>,
     /// Raft addresses, `HOST:PORT`, of nodes of a cluster that exists: this node joins it. It founds
-    /// one only if `bootstrap` or `discovery` says so, and when all of them have answered.
+    /// one only if `bootstrap` or `discovery` says so, and when all of them have responded.
     pub join: Vec<String>,
     pub bootstrap: Bootstrap,
     /// How this node finds founding members that it does not list.
@@ -90,7 +90,7 @@ pub enum Method {
     /// These are the Raft addresses, `HOST:PORT`.
     Addresses(Vec<String>),
     /// As [`Method::Addresses`], but those that `gossip.join` repeats are gossip addresses unless a Raft port
-    /// answers there. It may repeat addresses of [`ClusterOptions::join`] too.
+    /// responds there. It may repeat addresses of [`ClusterOptions::join`] too.
     AddressesOrGossip {
         addresses: Vec<String>,
         gossip: GossipOptions,
@@ -233,9 +233,9 @@ pub struct Options {
     pub metrics_port: Option<u16>,
     /// None: `bind_addr`.
     pub metrics_addr: Option<IpAddr>,
-    /// Whether metrics and health are answered on the Kafka port too.
+    /// Whether metrics and health are served on the Kafka port too.
     pub http_on_kafka_port: bool,
-    /// Whether the ports that answer HTTP serve the console and `/api/v1`.
+    /// Whether the ports that serve HTTP serve the console and `/api/v1`.
     pub console: bool,
     /// The console changes nothing, and the operators' changes need the admin token.
     pub console_read_only: bool,
@@ -266,7 +266,7 @@ pub struct Options {
     /// Batches of at least this size are written directly to their segment (`log::staged_batches`);
     /// smaller ones are first written to the write-ahead log, if they fit into it.
     pub staged_min_bytes: u32,
-    /// For all shards together: requests and their answers. When it is used up, the broker stops
+    /// For all shards together: requests and their responses. When it is used up, the broker stops
     /// reading from its connections.
     pub request_memory_bytes: u64,
     /// The memory of the host, or the limit of the control group if that is lower. The pools that

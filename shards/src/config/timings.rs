@@ -19,12 +19,12 @@ pub const ELECTION_MIN_ROUND_TRIPS: u32 = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timings {
     pub round_trip: Duration,
-    /// How long gossip waits for an answer before it asks other nodes to try.
+    /// How long gossip waits for a response before it asks other nodes to try.
     pub probe_wait: Duration,
     /// Between two probes. It leaves room for that wait and for two more round trips through another node.
     pub probe_period: Duration,
     /// How long gossip waits for the nodes at its configured addresses.
-    pub answer_wait: Duration,
+    pub response_wait: Duration,
     /// Unacknowledged append messages to one follower.
     pub messages_in_flight_max: usize,
     /// What a shard may have on its way to followers that were away, beyond the usual window, while clients write.
@@ -47,7 +47,7 @@ impl Timings {
             round_trip,
             probe_wait: at_least(70, 2),
             probe_period: at_least(200, 6),
-            answer_wait: at_least(50, 2),
+            response_wait: at_least(50, 2),
             messages_in_flight_max: (4 * ms).max(32),
             catch_up_window_bytes: bytes_in(distance, 200_000_000),
             piece_bytes: bytes_in(round_trip, 100_000_000)
@@ -83,7 +83,7 @@ mod tests {
         let times = [
             near.probe_wait,
             near.probe_period,
-            near.answer_wait,
+            near.response_wait,
             near.markers_wait,
             near.cut_markers_wait,
             near.election_timeout(),

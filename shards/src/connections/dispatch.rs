@@ -12,7 +12,7 @@ use kafka_protocol::messages::ProduceRequest;
 use metadata::access::Rate;
 use net::produce::{ProduceQueue, Reply, Start};
 use net::service::Proofs;
-use net::{Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request};
+use net::{ConnectionContext, HttpRequest, HttpResponse, LocalFuture, Request, Response};
 
 use crate::api;
 use crate::api::quotas::Quota;
@@ -36,10 +36,10 @@ impl Service {
 }
 
 impl net::Service for Service {
-    fn call(&self, request: Request) -> LocalFuture<Answer> {
+    fn call(&self, request: Request) -> LocalFuture<Response> {
         match listings::serves(&self.broker, &request) && !self.broker.keeps_clients_out() {
-            true => listings::answer(self.broker.clone(), request),
-            false => answer(&self.broker, request),
+            true => listings::respond(self.broker.clone(), request),
+            false => respond(&self.broker, request),
         }
     }
 
@@ -60,7 +60,7 @@ impl net::Service for Service {
         }))
     }
 
-    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
+    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpResponse> {
         Box::pin(crate::http::handle(self.broker.clone(), request, proofs))
     }
 
@@ -95,15 +95,15 @@ impl ProduceQueue for Produces {
 }
 
 /// Starts to handle a Kafka request of a connection, or of the console.
-pub fn answer(broker: &Broker, request: Request) -> LocalFuture<Answer> {
+pub fn respond(broker: &Broker, request: Request) -> LocalFuture<Response> {
     match broker.keeps_clients_out() {
-        false => api::answer(broker.clone(), request),
+        false => api::respond(broker.clone(), request),
         true => Box::pin(when_open(broker.clone(), request)),
     }
 }
 
 /// Clients connect again after a closed connection.
-async fn when_open(broker: Broker, request: Request) -> Answer {
+async fn when_open(broker: Broker, request: Request) -> Response {
     let until = broker.shard().now() + OPENING_WAIT;
     // A later Produce request must not find the cluster open before this one does.
     request.context.delays_next_request.set(true);
@@ -112,9 +112,9 @@ async fn when_open(broker: Broker, request: Request) -> Answer {
     }
     request.context.delays_next_request.set(false);
     if broker.keeps_clients_out() {
-        return Answer::Close {
+        return Response::Close {
             reason: "the cluster waits for its restore: see `chronik-server backup status`",
         };
     }
-    api::answer(broker, request).await
+    api::respond(broker, request).await
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use net::http::site::{Page, Site};
 use net::service::Proofs;
-use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
+use net::{HttpRequest, HttpResponse, LocalFuture, Request, Response, Service};
 use rt::{Instant, Shard, Task};
 use serde_json::json;
 
@@ -132,11 +132,11 @@ struct Watched {
 }
 
 impl Service for Watched {
-    fn call(&self, request: Request) -> LocalFuture<Answer> {
+    fn call(&self, request: Request) -> LocalFuture<Response> {
         self.service.call(request)
     }
 
-    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
+    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpResponse> {
         let responding = self.service.http(request, proofs);
         Box::pin(self.activity.clone().during(responding, |response| Some(response.body.len())))
     }

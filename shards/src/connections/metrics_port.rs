@@ -5,7 +5,7 @@
 use std::rc::Rc;
 
 use net::service::{HttpPort, Proofs};
-use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
+use net::{HttpRequest, HttpResponse, LocalFuture, Request, Response, Service};
 
 use crate::http::{is_monitored, monitored};
 
@@ -15,11 +15,11 @@ pub(super) const CONNECTIONS_MAX: usize = 64;
 pub(super) struct MetricsOnly(pub(super) Rc<dyn Service>);
 
 impl Service for MetricsOnly {
-    fn call(&self, _: Request) -> LocalFuture<Answer> {
-        Box::pin(std::future::ready(Answer::Close { reason: "this port serves only HTTP" }))
+    fn call(&self, _: Request) -> LocalFuture<Response> {
+        Box::pin(std::future::ready(Response::Close { reason: "this port serves only HTTP" }))
     }
 
-    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
+    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpResponse> {
         let status = match is_monitored(&request.path) {
             true if ["GET", "HEAD"].contains(&request.method.as_str()) => {
                 let proofs = Proofs { port: HttpPort::Metrics, ..proofs };
@@ -32,6 +32,6 @@ impl Service for MetricsOnly {
             "the metrics port serves only GET {}\n",
             Vec::from_iter(monitored()).join(", ")
         );
-        Box::pin(std::future::ready(HttpAnswer::text(status, text)))
+        Box::pin(std::future::ready(HttpResponse::text(status, text)))
     }
 }

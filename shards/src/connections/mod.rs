@@ -14,4 +14,4 @@ pub mod users;
 pub mod waiting;
 
 pub use crate::http::{self, orders};
-pub use dispatch::answer;
+pub use dispatch::respond;

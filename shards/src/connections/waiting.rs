@@ -1,7 +1,7 @@
-//! What a node answers before it serves clients: that it lives, and what it waits for. On shard 0.
+//! What a node reports before it serves clients: that it lives, and what it waits for. On shard 0.
 //!
 //! A member of a cluster waits for a majority of the nodes, however long that takes. Meanwhile its Kafka port,
-//! admin port and metrics port answer HTTP requests, as far as they do so later. Kafka clients are
+//! admin port and metrics port serve HTTP requests, as far as they do so later. Kafka clients are
 //! disconnected, so that they try another node.
 
 use std::cell::Cell;
@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use net::http::site::Site;
-use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
+use net::{HttpRequest, HttpResponse, LocalFuture, Request, Response};
 use rt::{Listener, Notify, Shard, Task};
 use serde_json::json;
 
@@ -36,7 +36,7 @@ pub type Sites = fn(&Options, &Reason, &str) -> Option<Site>;
 pub struct WaitingRoom {
     accepting: Task<()>,
     closing: Notify,
-    answers: Rc<Answers>,
+    responder: Rc<Responder>,
 }
 
 impl WaitingRoom {
@@ -70,7 +70,7 @@ impl WaitingRoom {
         // No user can sign in yet.
         unnamed.set("it starts, or waits for its cluster; its log says more");
         let reason = if options.security.profile.http_needs_user { unnamed } else { reason };
-        let answers = Rc::new(Answers {
+        let responder = Rc::new(Responder {
             shard: shard.clone(),
             network,
             options: options.clone(),
@@ -81,22 +81,22 @@ impl WaitingRoom {
         let closing = Notify::new();
         let accept = |(listener, demands, is_metrics_port)| {
             let service: Rc<dyn net::Service> = match is_metrics_port {
-                true => Rc::new(MetricsOnly(answers.clone())),
-                false => answers.clone(),
+                true => Rc::new(MetricsOnly(responder.clone())),
+                false => responder.clone(),
             };
-            accept(listener, demands, answers.clone(), service)
+            accept(listener, demands, responder.clone(), service)
         };
         let accepting = rt::join_all(Vec::from_iter(ports.into_iter().map(accept)));
         let (closed, closing) = (closing.clone(), closing);
         let accepting = async move {
             let _ = rt::either(accepting, closed.notified()).await;
         };
-        Ok(Some(WaitingRoom { accepting: shard.spawn(accepting), closing, answers }))
+        Ok(Some(WaitingRoom { accepting: shard.spawn(accepting), closing, responder }))
     }
 
     /// Adds the console's paths.
     pub fn serve(&self, sites: Sites) {
-        self.answers.sites.set(Some(sites));
+        self.responder.sites.set(Some(sites));
     }
 
     /// The ports are free when this returns, and all connections are closed.
@@ -112,10 +112,10 @@ type Demands = Option<Rc<net::listener::Listener>>;
 async fn accept(
     listener: Listener,
     demands: Demands,
-    answers: Rc<Answers>,
+    responder: Rc<Responder>,
     service: Rc<dyn net::Service>,
 ) {
-    let shard = &answers.shard;
+    let shard = &responder.shard;
     let name = demands.as_ref().map_or("the Kafka port".into(), |it| it.name.clone());
     let mut port = HttpPort::new(shard, name, CONNECTIONS_MAX);
     loop {
@@ -125,7 +125,7 @@ async fn accept(
         };
         let (peer, stream) = (accepted.peer_addr().ip(), shard.adopt(accepted));
         let serve = |service| -> LocalFuture<()> {
-            Box::pin(serve(stream, demands.clone(), answers.clone(), service))
+            Box::pin(serve(stream, demands.clone(), responder.clone(), service))
         };
         port.admit(peer, service.clone(), serve).await;
     }
@@ -134,10 +134,10 @@ async fn accept(
 async fn serve(
     stream: rt::Stream,
     demands: Demands,
-    answers: Rc<Answers>,
+    responder: Rc<Responder>,
     service: Rc<dyn net::Service>,
 ) {
-    let Answers { shard, network, .. } = &*answers;
+    let Responder { shard, network, .. } = &*responder;
     match &demands {
         Some(demands) => {
             net::http::serve_on_listener(demands, shard, stream, network, service).await
@@ -146,7 +146,7 @@ async fn serve(
     }
 }
 
-struct Answers {
+struct Responder {
     shard: Shard,
     network: net::Network,
     options: Options,
@@ -155,32 +155,32 @@ struct Answers {
     sites: Cell<Option<Sites>>,
 }
 
-impl Answers {
-    fn answer(&self, request: &HttpRequest) -> HttpAnswer {
+impl Responder {
+    fn respond(&self, request: &HttpRequest) -> HttpResponse {
         let node = self.options.settings.node().0;
         let reason = self.reason.text();
         match request.path.as_str() {
-            "/health/live" => HttpAnswer::text(200, "live\n"),
+            "/health/live" => HttpResponse::text(200, "live\n"),
             "/health" | "/cluster/status" => {
                 let body = json!({ "status": "waiting", "node_id": node, "problems": [reason] });
                 http::json(503, &body)
             }
-            _ => HttpAnswer::text(503, format!("this node does not serve yet: {reason}\n")),
+            _ => HttpResponse::text(503, format!("this node does not serve yet: {reason}\n")),
         }
     }
 }
 
-impl net::Service for Answers {
-    fn call(&self, _: Request) -> LocalFuture<Answer> {
+impl net::Service for Responder {
+    fn call(&self, _: Request) -> LocalFuture<Response> {
         let reason = "this node waits for its cluster";
-        Box::pin(std::future::ready(Answer::Close { reason }))
+        Box::pin(std::future::ready(Response::Close { reason }))
     }
 
     fn site(&self, path: &str) -> Option<Site> {
         self.sites.get()?(&self.options, &self.reason, path)
     }
 
-    fn http(&self, request: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpAnswer> {
+    fn http(&self, request: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpResponse> {
         let logins = || LoginRate::without_quota(&self.shard, request.peer.ip());
         let token = self.options.security.current_admin_token();
         let verdict = gate::by_token(&request, &self.options, token, logins);
@@ -188,7 +188,7 @@ impl net::Service for Answers {
             Ok(entry) => entry,
             Err(refusal) => return Box::pin(std::future::ready(refusal)),
         };
-        let answering: LocalFuture<_> = match Order::parse(&request) {
+        let responding: LocalFuture<_> = match Order::parse(&request) {
             None if request.method == "POST" && request.path == "/admin/report" => {
                 let (shard, node) = (self.shard.clone(), self.options.settings.node().0);
                 let why = format!("Node {node} knows only its own process: {}", self.reason.text());
@@ -197,13 +197,13 @@ impl net::Service for Answers {
                     http::json(200, &json!({ "nodes": [own], "missing": [why] }))
                 })
             }
-            None => Box::pin(std::future::ready(self.answer(&request))),
+            None => Box::pin(std::future::ready(self.respond(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),
             Some(Ok(order)) => {
                 let orders = self.orders.clone();
-                Box::pin(async move { orders::answer(order.carry_out(orders).await) })
+                Box::pin(async move { orders::respond(order.carry_out(orders).await) })
             }
         };
-        Box::pin(async move { gate::settled(entry, answering.await) })
+        Box::pin(async move { gate::settled(entry, responding.await) })
     }
 }

@@ -10,7 +10,7 @@ pub(crate) mod waves;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use log::{AbortedTransaction, Offset, PartitionLog, ReadAnswer, ReadError, ReadRequest};
+use log::{AbortedTransaction, Offset, PartitionLog, ReadError, ReadRequest, ReadResponse};
 use metadata::NodeId;
 use net::batch::{BatchHeader, Batches, HEADER_BYTES};
 use net::rewrite::is_filler;
@@ -40,7 +40,7 @@ pub struct Item {
     /// True for read_committed consumers: they read up to the last stable offset instead of the
     /// high watermark.
     pub read_committed: bool,
-    /// A replica that follows may answer too (KIP-392).
+    /// A replica that follows may respond too (KIP-392).
     pub from_follower: bool,
     /// The leader may have more than such a replica knows, for an unknown time.
     pub may_be_outdated: bool,
@@ -115,7 +115,7 @@ impl FetchedPartition {
         Some(last.ok()?.header.next_offset())
     }
 
-    /// A client that waits for data must get this answer now, because it has to react to it.
+    /// A client that waits for data must get this response now, because it has to react to it.
     pub(crate) fn ends_wait(&self) -> bool {
         self.diverging.is_some()
             || self.nearer.is_some()
@@ -244,11 +244,11 @@ async fn read_partition(
         _ if request.from < log.log_start() && (read.is_err() || item.read_committed) => {
             found = remote::read(&partition.borrow(), item, request, found);
         }
-        Ok(answer) => {
-            found.records = without_inner_fillers(answer.batches);
+        Ok(response) => {
+            found.records = without_inner_fillers(response.batches);
             if item.read_committed && !found.records.is_empty() {
                 found.aborted =
-                    partition.borrow().aborted_between(request.from.0, answer.next_offset.0);
+                    partition.borrow().aborted_between(request.from.0, response.next_offset.0);
                 end_at_lost_marker(&mut found.records, &found.aborted);
             }
         }
@@ -279,7 +279,7 @@ async fn read_unless_hanging(
     log: &PartitionLog,
     request: ReadRequest,
     reach: Reach,
-) -> Option<Result<ReadAnswer, ReadError>> {
+) -> Option<Result<ReadResponse, ReadError>> {
     let reading = read_records(log, request);
     if !matches!(reach, Reach::Disk) {
         return Some(reading.await);
@@ -292,23 +292,23 @@ async fn read_unless_hanging(
 
 /// Reads the log. A batch that compaction has emptied does not count as the one batch that must be returned: some
 /// clients would ask for the same offset for ever.
-async fn read_records(log: &PartitionLog, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
+async fn read_records(log: &PartitionLog, request: ReadRequest) -> Result<ReadResponse, ReadError> {
     let is_empty = |batch: &Bytes| {
         batch.len() == HEADER_BYTES && BatchHeader::parse(batch).is_ok_and(|it| !it.is_control())
     };
-    let mut answer = log.read_joined(request).await?;
+    let mut response = log.read_joined(request).await?;
     for _ in 0..EMPTY_READS_MAX {
-        let goes_on = request.at_least_one && answer.next_offset < request.up_to;
-        if !goes_on || answer.batches.is_empty() || !answer.batches.iter().all(is_empty) {
+        let goes_on = request.at_least_one && response.next_offset < request.up_to;
+        if !goes_on || response.batches.is_empty() || !response.batches.iter().all(is_empty) {
             break;
         }
         // An error is reported when the consumer gets there.
-        let Ok(next) = log.read(ReadRequest { from: answer.next_offset, ..request }).await else {
+        let Ok(next) = log.read(ReadRequest { from: response.next_offset, ..request }).await else {
             break;
         };
-        answer = next;
+        response = next;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// The batches of a response that has dropped them. They are committed, so it does not matter who
@@ -348,7 +348,7 @@ pub(crate) async fn read_again(
     Some(found.records)
 }
 
-/// What a read begins with and where it must end, or the answer if nothing is read.
+/// What a read begins with and where it must end, or the response if nothing is read.
 type Checked = Result<(FetchedPartition, i64), FetchedPartition>;
 
 /// Whether the consumer is told that this log does not have what it has read.
@@ -391,7 +391,7 @@ fn check(partition: &Partition, item: &Item) -> Checked {
     }
     let is_behind = item.may_be_outdated || reported.0 > high_watermark;
     if is_behind && !partition.leads() && offset == high_watermark {
-        // An empty answer would say that the consumer has read everything.
+        // An empty response would say that the consumer has read everything.
         return failed(ErrorCode::NotLeaderOrFollower);
     }
     if item.ask.last_fetched_epoch >= 0 {
@@ -427,7 +427,7 @@ pub(crate) fn epoch_error(partition: &Partition, current_leader_epoch: i32) -> O
     (!partition.leads()).then_some(ErrorCode::NotLeaderOrFollower).or(is_restoring)
 }
 
-/// Waits until one of `items` has more data, or must be answered for another reason.
+/// Waits until one of `items` has more data, or needs a response for another reason.
 pub(crate) async fn wait(find: FindPartition<'_>, items: Vec<Item>) {
     let (mut waits, mut loads) = (Vec::with_capacity(items.len()), Vec::new());
     for item in &items {
@@ -490,8 +490,8 @@ fn batch_length(bytes: &[u8]) -> Option<usize> {
     Some(header.size_bytes())
 }
 
-/// A consumer drops an aborted producer's batches up to its marker, or to the end of the answer. So the
-/// answer ends with the batch that stands where a repair has lost that marker.
+/// A consumer drops an aborted producer's batches up to its marker, or to the end of the response. So the
+/// response ends with the batch that stands where a repair has lost that marker.
 fn end_at_lost_marker(slices: &mut Vec<Bytes>, aborted: &[AbortedTransaction]) {
     if aborted.is_empty() {
         return;

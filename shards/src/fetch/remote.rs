@@ -19,7 +19,7 @@ pub(super) fn read(
 ) -> FetchedPartition {
     let from = request.from.0;
     let Some(remote) = partition.remote().filter(|remote| remote.offsets.contains(&from)) else {
-        // Retention has deleted the records during the read: the answer is the same as a moment later.
+        // Retention has deleted the records during the read: the response is the same as a moment later.
         return FetchedPartition::failed(item.slot, ErrorCode::OffsetOutOfRange);
     };
     let offsets = from..remote.offsets.end.min(request.up_to.0);

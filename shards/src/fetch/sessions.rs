@@ -1,7 +1,7 @@
 //! Incremental fetch sessions (KIP-227) of one shard.
 //!
 //! A session remembers the partitions that a client fetches and what it last got of each, so that
-//! later requests and answers contain only changes. Sessions are a cache: losing one costs the
+//! later requests and responses contain only changes. Sessions are a cache: losing one costs the
 //! client a full request, nothing else. They belong to the shard on which they were created. For a
 //! client that reconnects to another shard, the session is unknown.
 //!
@@ -54,31 +54,31 @@ pub struct Ask {
     pub max_bytes: i32,
 }
 
-/// The last answer that a client got for one partition.
+/// The last response that a client got for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LastAnswer {
+pub(crate) struct LastResponse {
     pub high_watermark: i64,
     pub log_start: i64,
 }
 
-impl LastAnswer {
-    /// For a partition that has no answer yet.
-    const NOTHING: LastAnswer = LastAnswer { high_watermark: -1, log_start: -1 };
+impl LastResponse {
+    /// For a partition that has no response yet.
+    const NOTHING: LastResponse = LastResponse { high_watermark: -1, log_start: -1 };
 }
 
 type PartitionKey = (TopicKey, i32);
 pub(crate) type Asked = (TopicKey, i32, Ask);
 
-/// Why a session request is refused at the top level, with no topics in the answer.
+/// Why a session request is refused at the top level, with no topics in the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionError(pub ErrorCode);
 
-/// The partitions to read for one request, in the order in which they get room in the answer.
+/// The partitions to read for one request, in the order in which they get room in the response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// The session to answer with; 0 without one.
+    /// The session id for the response; 0 without one.
     pub session_id: i32,
-    /// True if the answer contains only partitions that have changed.
+    /// True if the response contains only partitions that have changed.
     pub incremental: bool,
     pub partitions: Vec<(TopicKey, i32, Ask)>,
 }
@@ -115,7 +115,7 @@ struct Session {
 
 struct Entry {
     ask: Ask,
-    last: LastAnswer,
+    last: LastResponse,
     /// Lower ones get room first. A partition that returns data goes to the end.
     turn: u64,
 }
@@ -142,7 +142,7 @@ impl Session {
         self.watch = None;
         self.turns += 1;
         self.bytes += bytes_of(&key.0);
-        self.partitions.insert(key, Entry { ask, last: LastAnswer::NOTHING, turn: self.turns });
+        self.partitions.insert(key, Entry { ask, last: LastResponse::NOTHING, turn: self.turns });
     }
 
     /// The client has not taken the records of these partitions, so it gets them again.
@@ -278,14 +278,14 @@ impl Sessions {
         }
     }
 
-    /// Records the answer for one partition. False if an incremental answer must omit the
+    /// Records the response for one partition. False if an incremental response must omit the
     /// partition, because nothing has changed. `has_news`: records, an error or a divergence.
     pub(crate) fn note(
         &mut self,
         session_id: i32,
         topic: &TopicKey,
         partition: i32,
-        told: LastAnswer,
+        told: LastResponse,
         has_news: bool,
     ) -> bool {
         let Some(session) = self.sessions.get_mut(&session_id) else { return true };
@@ -461,7 +461,7 @@ mod tests {
         let mut sessions = Sessions::new(2);
         let plan = sessions.plan(request(0, 0, &[(0, 5), (1, 6)], &[]), at(0), 7).unwrap();
         assert_eq!((plan.session_id, plan.incremental), (7, false));
-        let told = LastAnswer { high_watermark: 9, log_start: 0 };
+        let told = LastResponse { high_watermark: 9, log_start: 0 };
         assert!(sessions.note(7, &topic(), 0, told, true));
         assert!(sessions.note(7, &topic(), 1, told, false));
 
@@ -471,7 +471,7 @@ mod tests {
         let order: Vec<_> = plan.partitions.iter().map(|(_, p, a)| (*p, a.fetch_offset)).collect();
         assert_eq!(order, [(1, 6), (0, 8)]);
         assert!(!sessions.note(7, &topic(), 1, told, false), "no news, left out");
-        let moved = LastAnswer { high_watermark: 10, log_start: 0 };
+        let moved = LastResponse { high_watermark: 10, log_start: 0 };
         assert!(sessions.note(7, &topic(), 0, moved, false), "a new high watermark is news");
 
         let plan = sessions.plan(request(7, 2, &[], &[0]), at(2), 0).unwrap();

@@ -1,7 +1,7 @@
 //! Shares the size limit of one Fetch among the shards, so that they read little more than is sent.
 //!
-//! The answer is filled in the order of the request. So only the first partitions, whose own limits
-//! add up to that of the answer, read from the cache. The others give what is in their tail. Those
+//! The response is filled in the order of the request. So only the first partitions, whose own limits
+//! add up to that of the response, read from the cache. The others give what is in their tail. Those
 //! that still have to give records follow in *waves*, which may use the disk, for as long as room is
 //! left. Pure; on the connection's shard.
 

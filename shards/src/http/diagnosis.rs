@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use net::{ConnectionContext, HttpAnswer, HttpRequest};
+use net::{ConnectionContext, HttpRequest, HttpResponse};
 
 use super::document;
 use super::security::Asked;
@@ -20,7 +20,7 @@ pub(super) async fn respond(
     broker: &Broker,
     request: &HttpRequest,
     user: Option<Rc<ConnectionContext>>,
-) -> HttpAnswer {
+) -> HttpResponse {
     let keys = ["user", "client_id", "group"];
     let asked = match Asked::of(request, &keys) {
         Ok(asked) => asked,
@@ -30,7 +30,7 @@ pub(super) async fn respond(
     let [user, client_id, group] = keys.map(|key| asked.all(key).next().map(str::to_owned));
     match diagnose(broker, Subject { user, client_id, group }, caller.as_ref()).await {
         Ok(diagnosis) => document(diagnosis),
-        Err(error @ Refusal::NoSubject) => HttpAnswer::text(400, format!("{error}\n")),
-        Err(error @ Refusal::GroupDenied) => HttpAnswer::text(403, format!("{error}\n")),
+        Err(error @ Refusal::NoSubject) => HttpResponse::text(400, format!("{error}\n")),
+        Err(error @ Refusal::GroupDenied) => HttpResponse::text(403, format!("{error}\n")),
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use coordinators::consumer_groups::share_protocol::SHARE;
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::{GroupId, Image, Partition, Topic, META_GROUP};
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use rt::{Instant, Yielder};
 
 use super::{address, controller, metrics_text, parameters};
@@ -41,7 +41,7 @@ struct Cluster {
     statuses: Vec<PartitionStatus>,
 }
 
-pub(super) async fn scrape(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(super) async fn scrape(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let (mut is_always, mut has_timestamps) = (false, false);
     let parsed = parameters::of(request).and_then(|given| {
         given.iter().try_for_each(|(name, value)| {
@@ -54,7 +54,7 @@ pub(super) async fn scrape(broker: &Broker, request: &HttpRequest) -> HttpAnswer
         })
     });
     if let Err(mistake) = parsed {
-        return HttpAnswer::text(400, format!("{mistake}\n"));
+        return HttpResponse::text(400, format!("{mistake}\n"));
     }
     let host = request.host.clone();
     let text = broker.call(META_SHARD, async move |broker| {

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use metadata::access::Operation;
 use net::audit::{self as events, json, Event, Kind};
 use net::service::{HttpPort, Proofs};
-use net::{ConnectionContext, HttpAnswer, HttpRequest};
+use net::{ConnectionContext, HttpRequest, HttpResponse};
 use security::Secret;
 
 use super::login_rate::LoginRate;
@@ -56,7 +56,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    pub(super) fn answer(&self) -> HttpAnswer {
+    pub(super) fn response(&self) -> HttpResponse {
         let text = match self {
             Refusal::TokenMissing | Refusal::TokenWrong { users_can_sign_in: false } => {
                 "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
@@ -65,7 +65,7 @@ impl Refusal {
             }
             other => other.to_string(),
         };
-        HttpAnswer::text(self.status(), text + "\n")
+        HttpResponse::text(self.status(), text + "\n")
     }
 
     pub(super) fn is_about_credentials(&self) -> bool {
@@ -223,10 +223,10 @@ pub(crate) fn audited(
     network: &net::Network,
     request: &HttpRequest,
     verdict: Result<String, Refusal>,
-) -> Result<Option<audit::Entry>, HttpAnswer> {
+) -> Result<Option<audit::Entry>, HttpResponse> {
     let HttpRequest { method, path, query, peer, body, .. } = request;
     if reads(request) && !verdict.as_ref().is_err_and(|it| [401, 403].contains(&it.status())) {
-        return verdict.map(|_| None).map_err(|it| it.answer());
+        return verdict.map(|_| None).map_err(|it| it.response());
     }
     let what =
         format!("HTTP {method:.20} {path:.200}?{query} {:.200}", String::from_utf8_lossy(body));
@@ -253,15 +253,15 @@ pub(crate) fn audited(
     if network.refusal_lines.allows(shard.now()) {
         tracing::warn!(target: "audit", %peer, "{what:?} is refused: {reason:.300}");
     }
-    Err(refusal.answer())
+    Err(refusal.response())
 }
 
 /// Ends the entry of a change. A request that was not understood has changed nothing.
-pub(crate) fn settled(entry: Option<audit::Entry>, answer: HttpAnswer) -> HttpAnswer {
+pub(crate) fn settled(entry: Option<audit::Entry>, response: HttpResponse) -> HttpResponse {
     match entry {
-        Some(entry) if [400, 404, 405].contains(&answer.status) => entry.discard(),
-        Some(entry) if answer.status < 300 => entry.confirm(),
+        Some(entry) if [400, 404, 405].contains(&response.status) => entry.discard(),
+        Some(entry) if response.status < 300 => entry.confirm(),
         unconfirmed => drop(unconfirmed),
     }
-    answer
+    response
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 
 use super::{document, parameters};
 use crate::metrics::hardware::{self, SECONDS_MAX};
@@ -12,7 +12,7 @@ use crate::shard::Broker;
 
 const DEFAULT_SECONDS: u64 = 5;
 
-pub(super) async fn run(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(super) async fn run(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let seconds = match parameters::of(request).as_deref() {
         Ok([]) => Some(DEFAULT_SECONDS),
         Ok([(name, value)]) if name == "seconds" => value.parse().ok(),
@@ -20,7 +20,7 @@ pub(super) async fn run(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     };
     match seconds.filter(|seconds| (1..=SECONDS_MAX).contains(seconds)) {
         Some(seconds) => document(hardware::of_cluster(broker, Duration::from_secs(seconds)).await),
-        None => HttpAnswer::text(
+        None => HttpResponse::text(
             400,
             format!("the only parameter is seconds, from 1 to {SECONDS_MAX}\n"),
         ),

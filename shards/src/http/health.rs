@@ -7,7 +7,7 @@
 //! whether the node has caught up since its start, and with `current=true` also whether it is in
 //! sync now. That is a parameter, so that a manifest also works with releases that ignore it.
 
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde_json::{json, Value};
 
 use super::documents::{ProblemDetail, Verbatim};
@@ -22,11 +22,11 @@ const PARTITIONS_SHOWN_MAX: usize = 100;
 /// `/health` returns 503 if this node has one of these problems.
 const FAILING_KINDS: &[Kind] = &[Kind::DiskFull, Kind::NoOauthKeys];
 
-pub(super) async fn ready(broker: &Broker) -> HttpAnswer {
+pub(super) async fn ready(broker: &Broker) -> HttpResponse {
     let health = Health::of(broker).await;
     let (code, first) = why_not_ready(broker).map_or((200, "ready"), |why| (503, why));
     let lines = health.problems.iter().map(|problem| format!("degraded: {}\n", problem.text));
-    HttpAnswer::text(code, format!("{first}\n{}", lines.collect::<String>()))
+    HttpResponse::text(code, format!("{first}\n{}", lines.collect::<String>()))
 }
 
 /// Why clients may not use this node. Every statement about its readiness follows from this.
@@ -38,13 +38,13 @@ pub fn why_not_ready(broker: &Broker) -> Option<&'static str> {
     broker.keeps_clients_out().then_some(why)
 }
 
-pub(super) fn synced(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(super) fn synced(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     if is_stopping(broker) {
-        return HttpAnswer::text(503, "the broker is stopping\n");
+        return HttpResponse::text(503, "the broker is stopping\n");
     }
     let has_synced = broker.nodes().has_synced();
     if has_synced && !request.query.split('&').any(|parameter| parameter == "current=true") {
-        return HttpAnswer::text(200, "synced\n");
+        return HttpResponse::text(200, "synced\n");
     }
     // A replica that a reassignment adds is not one that this node has let fall behind.
     let lagging = lagging(broker, !has_synced);
@@ -52,24 +52,24 @@ pub(super) fn synced(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
         _ if !has_synced => "has not caught up since its start",
         _ if !broker.nodes().unreachable(&broker.image()).1 => "reaches no majority of the voters",
         _ if !lagging.is_empty() => "has fallen behind",
-        _ => return HttpAnswer::text(200, "synced\n"),
+        _ => return HttpResponse::text(200, "synced\n"),
     };
     let line = |(topic, number): &(String, i32)| {
         format!("partition {number} of topic {topic} is not in sync\n")
     };
     let lines: String = lagging.iter().take(PARTITIONS_SHOWN_MAX).map(line).collect();
-    HttpAnswer::text(503, format!("this node {state}\n{lines}"))
+    HttpResponse::text(503, format!("this node {state}\n{lines}"))
 }
 
 /// Only 409 asks to wait. A node that does not serve yet responds with 503, and may stop.
-pub(super) fn stoppable(broker: &Broker) -> HttpAnswer {
+pub(super) fn stoppable(broker: &Broker) -> HttpResponse {
     match own::reasons_to_wait(broker).join("\n") {
-        reasons if reasons.is_empty() => HttpAnswer::text(200, "stoppable\n"),
-        reasons => HttpAnswer::text(409, reasons + "\n"),
+        reasons if reasons.is_empty() => HttpResponse::text(200, "stoppable\n"),
+        reasons => HttpResponse::text(409, reasons + "\n"),
     }
 }
 
-pub(super) async fn health(broker: &Broker) -> HttpAnswer {
+pub(super) async fn health(broker: &Broker) -> HttpResponse {
     let health = Health::of(broker).await;
     let mut problems = health.with_peers(broker).await;
     problems.retain(|it| it.severity == Severity::Critical || health.problems.contains(it));
@@ -101,8 +101,8 @@ pub(super) async fn health(broker: &Broker) -> HttpAnswer {
 }
 
 /// What is left of a probe's response if it must show no names. The status stays.
-pub(super) fn for_stranger(answer: HttpAnswer) -> HttpAnswer {
-    if let Ok(Value::Object(mut body)) = serde_json::from_slice(&answer.body) {
+pub(super) fn for_stranger(response: HttpResponse) -> HttpResponse {
+    if let Ok(Value::Object(mut body)) = serde_json::from_slice(&response.body) {
         let details = body["problem_details"].as_array().into_iter().flatten();
         let kinds = Value::from_iter(details.clone().map(|it| it["kind"].clone()));
         let details = Value::from_iter(details.map(|it| {
@@ -113,14 +113,14 @@ pub(super) fn for_stranger(answer: HttpAnswer) -> HttpAnswer {
         let mut body = Value::Object(body);
         (body["damaged_partitions"], body["problems"], body["problem_details"]) =
             (json!([]), kinds, details);
-        return super::json(answer.status, &body);
+        return super::json(response.status, &body);
     }
-    let text = String::from_utf8_lossy(&answer.body);
-    match (answer.status, text.split_once('\n').unwrap_or_default()) {
-        (409, _) => HttpAnswer::text(409, "this node should not stop now; sign in to see why\n"),
-        (status, (first, "")) => HttpAnswer::text(status, format!("{first}\n")),
+    let text = String::from_utf8_lossy(&response.body);
+    match (response.status, text.split_once('\n').unwrap_or_default()) {
+        (409, _) => HttpResponse::text(409, "this node should not stop now; sign in to see why\n"),
+        (status, (first, "")) => HttpResponse::text(status, format!("{first}\n")),
         (status, (first, _)) => {
-            HttpAnswer::text(status, format!("{first}\ndegraded: sign in to see why\n"))
+            HttpResponse::text(status, format!("{first}\ndegraded: sign in to see why\n"))
         }
     }
 }

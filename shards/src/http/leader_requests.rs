@@ -4,14 +4,14 @@
 //! all optional. Without topic and `from`, the node that is asked gives away all that it leads, as before
 //! work on its machine.
 //!
-//! The answer is JSON: what has moved, and what could not, with the reason. If anything could not, its
+//! The response is JSON: what has moved, and what could not, with the reason. If anything could not, its
 //! status is 503.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::{Image, NodeId, META_GROUP};
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde_json::json;
 use wal::GroupId;
 
@@ -52,10 +52,10 @@ struct Led {
 /// A leader for a partition, or why there is none.
 type Choice = Result<NodeId, String>;
 
-pub(crate) async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let mut wanted = match Selection::parse(request) {
         Ok(wanted) => wanted,
-        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
+        Err(mistake) => return HttpResponse::text(400, format!("{mistake}\n")),
     };
     if wanted.topic.is_none() && wanted.from.is_none() {
         wanted.from = Some(broker.node_id());
@@ -70,7 +70,7 @@ pub(crate) async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnsw
     {
         let number = wanted.partition.map(|it| format!("partition {it} of "));
         let what = number.unwrap_or_default();
-        return HttpAnswer::text(404, format!("there is no {what}topic {topic}\n"));
+        return HttpResponse::text(404, format!("there is no {what}topic {topic}\n"));
     }
     let mut moves = Vec::new();
     for led in selected {

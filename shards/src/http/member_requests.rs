@@ -6,12 +6,12 @@
 //! node=3&action=replace it is dead, and what it had is given up: the next node 3 gets its replicas
 //! …&accept_loss=true    also if partitions have no majority without it
 //! ```
-//! The answer comes at once, before the first replica has moved. `GET /cluster/status` shows how far it is. A
+//! The response comes at once, before the first replica has moved. `GET /cluster/status` shows how far it is. A
 //! request that cannot work is refused with what to change.
 
 use metadata::{Command, DrainStep, MetaError, NodeId, SubmitError};
 use net::audit::Origin;
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use super::documents::{Drain, Replacement};
@@ -27,10 +27,10 @@ enum Action {
     Replace { accepts_loss: bool },
 }
 
-pub(crate) async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn remove(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let (node, action) = match parse(request) {
         Ok(parsed) => parsed,
-        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
+        Err(mistake) => return HttpResponse::text(400, format!("{mistake}\n")),
     };
     let step = match action {
         Action::Drain => DrainStep::Begin,
@@ -39,8 +39,8 @@ pub(crate) async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer
     };
     match broker.submit_for(Origin::Request, Command::Drain { node, step }).await {
         Ok(_) => json(200, &json!(Drain { node: node.0, leaving: action == Action::Drain })),
-        Err(SubmitError::Refused(error)) => HttpAnswer::text(409, refusal(broker, &error) + "\n"),
-        Err(error) => HttpAnswer::text(503, format!("{error}\n")),
+        Err(SubmitError::Refused(error)) => HttpResponse::text(409, refusal(broker, &error) + "\n"),
+        Err(error) => HttpResponse::text(503, format!("{error}\n")),
     }
 }
 
@@ -57,7 +57,7 @@ fn refusal(broker: &Broker, error: &MetaError) -> String {
     }
 }
 
-async fn replace(broker: &Broker, node: NodeId, accepts_loss: bool) -> HttpAnswer {
+async fn replace(broker: &Broker, node: NodeId, accepts_loss: bool) -> HttpResponse {
     let reason = match replacement::order(broker, node, accepts_loss).await {
         Ok(losses) => {
             return json(200, &json!(Replacement { node: node.0, removed: true, losses }))
@@ -67,7 +67,7 @@ async fn replace(broker: &Broker, node: NodeId, accepts_loss: bool) -> HttpAnswe
         }
         Err(error) => error.to_string(),
     };
-    HttpAnswer::text(409, format!("{reason}\n"))
+    HttpResponse::text(409, format!("{reason}\n"))
 }
 
 fn parse(request: &HttpRequest) -> Result<(NodeId, Action), String> {

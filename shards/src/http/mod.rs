@@ -2,7 +2,7 @@
 //!
 //! Web pages must not use these ports through the browser of somebody in the broker's network. With
 //! DNS rebinding, the page's own host name resolves to the broker's address, and the browser lets
-//! the page read the answers: so the request must name an IP address or a known host name. Monitors
+//! the page read the responses: so the request must name an IP address or a known host name. Monitors
 //! use the names of services, so metrics and health are exempt unless the operator lists names. A browser
 //! also sends a POST to any other host before it checks whether the page may: so a request that
 //! would change something is refused if it has an `Origin` header.
@@ -35,7 +35,7 @@ use std::net::IpAddr;
 
 use net::http::router;
 use net::service::Proofs;
-use net::{HttpAnswer, HttpRequest, LocalFuture};
+use net::{HttpRequest, HttpResponse, LocalFuture};
 
 use crate::cluster::balancer;
 use crate::config::Options;
@@ -60,7 +60,7 @@ pub fn is_monitored(path: &str) -> bool {
     monitored().any(|it| it == path)
 }
 
-pub(crate) async fn handle(broker: Broker, request: HttpRequest, proofs: Proofs) -> HttpAnswer {
+pub(crate) async fn handle(broker: Broker, request: HttpRequest, proofs: Proofs) -> HttpResponse {
     let (access, handler) = find(&broker, &request);
     let (user, verdict) = match gate::admit(&broker, access, &request, proofs).await {
         Ok(admitted) => (admitted.user, Ok(admitted.principal)),
@@ -76,7 +76,7 @@ pub(crate) async fn handle(broker: Broker, request: HttpRequest, proofs: Proofs)
     let is_stranger = verdict.as_ref().is_err_and(gate::Refusal::is_about_credentials);
     match access {
         Access::Probe if is_stranger => health::for_stranger(respond(broker, request).await),
-        Access::Greeting if is_stranger => gate::Refusal::UserMissing.answer(),
+        Access::Greeting if is_stranger => gate::Refusal::UserMissing.response(),
         _ => match gate::audited(broker.shard(), broker.network(), &request, verdict) {
             Ok(entry) => gate::settled(entry, respond(broker, request).await),
             Err(refusal) => refusal,
@@ -90,7 +90,7 @@ const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
     GET "/metrics/kafka-exporter" Monitor => exporter::scrape(&broker, &request).await;
     GET "/metrics/clients" Monitor => metrics_text(telemetry::scrape(&broker).await);
     GET "/health" Probe => health::health(&broker).await;
-    GET "/health/live" Probe => HttpAnswer::text(200, "live\n");
+    GET "/health/live" Probe => HttpResponse::text(200, "live\n");
     GET "/health/ready" Probe => health::ready(&broker).await;
     GET "/health/synced" Probe => health::synced(&broker, &request);
     GET "/health/stoppable" Probe => health::stoppable(&broker);
@@ -125,10 +125,10 @@ const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
     GET "/security/node-tls" ReadSecurity => document(crate::cluster::node_tls::of_members(&broker).await);
 };
 
-type Handler = fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>;
+type Handler = fn(Broker, HttpRequest) -> LocalFuture<HttpResponse>;
 
 /// What a request needs, and who responds. Only a sender with that access learns that a route is missing.
-fn find(broker: &Broker, request: &HttpRequest) -> (Access, Result<Handler, HttpAnswer>) {
+fn find(broker: &Broker, request: &HttpRequest) -> (Access, Result<Handler, HttpResponse>) {
     let (features, HttpRequest { method, path, .. }) = (broker.features().all(), request);
     let declared = ROUTES.iter().chain(features.iter().flat_map(|it| it.endpoints()));
     let mut methods = match router::find(declared.clone(), method, path) {
@@ -148,20 +148,20 @@ fn find(broker: &Broker, request: &HttpRequest) -> (Access, Result<Handler, Http
         Err(more) => methods.extend(more),
     }
     let missing = match () {
-        _ if methods.contains(&"POST") => HttpAnswer::text(405, "this is a change: use POST\n"),
+        _ if methods.contains(&"POST") => HttpResponse::text(405, "this is a change: use POST\n"),
         _ if gate::reads(request) => not_found(),
-        _ => HttpAnswer::text(405, "only GET is supported here\n"),
+        _ => HttpResponse::text(405, "only GET is supported here\n"),
     };
     (access, Err(missing))
 }
 
-fn not_found() -> HttpAnswer {
+fn not_found() -> HttpResponse {
     let text =
         "try /metrics, /health, /health/live, /health/ready, /health/synced or /cluster/status\n";
-    HttpAnswer::text(404, text)
+    HttpResponse::text(404, text)
 }
 
-async fn bug_report(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+async fn bug_report(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let (nodes, mut missing) = report::of_cluster(broker).await;
     let status = cluster_status::status(broker, request.host.as_deref());
     let status = broker.shard().timeout(std::time::Duration::from_secs(10), status).await.ok();
@@ -170,7 +170,7 @@ async fn bug_report(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
 }
 
 /// Shard 0 takes the orders.
-async fn carry_out(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+async fn carry_out(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let order = match Order::parse(request).expect("the route is that of an order") {
         Ok(order) => order,
         Err(mistake) => return mistake,
@@ -184,7 +184,7 @@ async fn carry_out(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
             ),
         }
     });
-    orders::answer(outcome.await)
+    orders::respond(outcome.await)
 }
 
 /// Why requests must not use this host name, if that is so.
@@ -202,16 +202,16 @@ fn is_known(host: &str, names: &[String]) -> bool {
     host.parse::<IpAddr>().is_ok() || names.iter().any(|name| name.eq_ignore_ascii_case(host))
 }
 
-fn metrics_text(text: String) -> HttpAnswer {
-    HttpAnswer { status: 200, content_type: METRICS_TEXT, body: text.into() }
+fn metrics_text(text: String) -> HttpResponse {
+    HttpResponse { status: 200, content_type: METRICS_TEXT, body: text.into() }
 }
 
-fn document(body: impl serde::Serialize) -> HttpAnswer {
+fn document(body: impl serde::Serialize) -> HttpResponse {
     json(200, &serde_json::json!(body))
 }
 
-pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpAnswer {
-    HttpAnswer { status, content_type: JSON, body: format!("{body}\n").into() }
+pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpResponse {
+    HttpResponse { status, content_type: JSON, body: format!("{body}\n").into() }
 }
 
 #[cfg(test)]
@@ -245,7 +245,7 @@ mod tests {
             };
             gate::by_token(&request, &options, None, || unreachable!("there is no token"))
                 .err()
-                .map(|refusal| refusal.answer().status)
+                .map(|refusal| refusal.response().status)
         };
         for host in ["127.0.0.1", "::1", "localhost", "LocalHost", "Kafka.example.com."] {
             assert_eq!(status("GET", Some(host), true), None, "{host}");

@@ -3,7 +3,7 @@
 //! With `node=3`, only the partitions with a replica on that node count. Any shard.
 
 use metadata::{AddressedPartition, Image, NodeId};
-use net::{HttpAnswer, HttpRequest, LocalFuture};
+use net::{HttpRequest, HttpResponse, LocalFuture};
 use serde_json::json;
 
 use super::documents::{Move, Moves, Reassignment};
@@ -11,13 +11,13 @@ use super::{json, parameters};
 use crate::shard::replicas::survey::{Condition, Survey};
 use crate::shard::Broker;
 
-/// The most moves that the answer lists. Waiting moves come first, and the totals include all moves.
+/// The most moves that the response lists. Waiting moves come first, and the totals include all moves.
 const SHOWN_MAX: usize = 100;
 
-pub(crate) async fn moves(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn moves(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     match parse(request) {
         Ok(node) => json(200, &json!(of(broker, node).await)),
-        Err(mistake) => HttpAnswer::text(400, format!("{mistake}\n")),
+        Err(mistake) => HttpResponse::text(400, format!("{mistake}\n")),
     }
 }
 

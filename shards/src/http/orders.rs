@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 
 use super::parameters;
 use crate::shard::nodes::orders::{Orders, Outcome};
@@ -20,14 +20,14 @@ pub enum Order {
 
 impl Order {
     /// `None` if the path is not one of an order.
-    pub(crate) fn parse(request: &HttpRequest) -> Option<Result<Order, HttpAnswer>> {
+    pub(crate) fn parse(request: &HttpRequest) -> Option<Result<Order, HttpResponse>> {
         let is_join = match request.path.as_str() {
             "/cluster/init" => false,
             "/cluster/join" => true,
             _ => return None,
         };
         if request.method != "POST" {
-            return Some(Err(HttpAnswer::text(405, "this is a change: use POST\n")));
+            return Some(Err(HttpResponse::text(405, "this is a change: use POST\n")));
         }
         let parameters = parameters::of(request);
         let order = parameters.and_then(|found| match (is_join, found.as_slice()) {
@@ -40,7 +40,7 @@ impl Order {
                     .to_owned())
             }
         });
-        Some(order.map_err(|mistake| HttpAnswer::text(400, format!("{mistake}\n"))))
+        Some(order.map_err(|mistake| HttpResponse::text(400, format!("{mistake}\n"))))
     }
 
     pub(crate) async fn carry_out(self, orders: Rc<dyn Orders>) -> Outcome {
@@ -51,9 +51,9 @@ impl Order {
     }
 }
 
-pub(crate) fn answer(outcome: Outcome) -> HttpAnswer {
+pub(crate) fn respond(outcome: Outcome) -> HttpResponse {
     match outcome {
-        Ok(text) => HttpAnswer::text(200, format!("{text}\n")),
-        Err(reason) => HttpAnswer::text(409, format!("{reason}\n")),
+        Ok(text) => HttpResponse::text(200, format!("{text}\n")),
+        Err(reason) => HttpResponse::text(409, format!("{reason}\n")),
     }
 }

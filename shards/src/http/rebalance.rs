@@ -7,7 +7,7 @@
 //! dry_run=true           only the plan
 //! action=cancel          the moves under way are taken back, except those of a removal
 //! ```
-//! The answer comes when the leaders have moved, and the moves of replicas have begun. `GET /cluster/moves` shows how
+//! The response comes when the leaders have moved, and the moves of replicas have begun. `GET /cluster/moves` shows how
 //! far they are. Any shard.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use metadata::{
     Assignment, Command, GroupId, Image, Outcome, StandByStep, SubmitError, TopicId, HEALING_LEVEL,
 };
 use net::audit::Origin;
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use super::documents::{Cancellation, Reassignment, Rebalance, Transfers};
@@ -41,19 +41,19 @@ struct Asked {
     cancels: bool,
 }
 
-pub(crate) async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
-    let answered = match parse(request) {
-        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
+pub(crate) async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpResponse {
+    let result = match parse(request) {
+        Err(mistake) => return HttpResponse::text(400, format!("{mistake}\n")),
         Ok(asked) if asked.cancels => cancel(broker).await,
         Ok(asked) => begin(broker, asked).await,
     };
-    answered.unwrap_or_else(|error| {
+    result.unwrap_or_else(|error| {
         let status = if matches!(error, SubmitError::Refused(_)) { 409 } else { 503 };
-        HttpAnswer::text(status, format!("{error}\n"))
+        HttpResponse::text(status, format!("{error}\n"))
     })
 }
 
-async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError> {
+async fn begin(broker: &Broker, asked: Asked) -> Result<HttpResponse, SubmitError> {
     let image = broker.image();
     // A rebalance is what activates a standby.
     let able = broker.cluster().nodes_that(|view| view.with(Reason::Standby, false).may_receive());
@@ -65,7 +65,7 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
     let nodes = broker.cluster().nodes_that(NodeView::may_store).len() + waiting.len();
     if let Some(replicas) = asked.replicas.filter(|replicas| *replicas > nodes) {
         let text = format!("{replicas} replicas need as many nodes that run and have space, and there are {nodes}\n");
-        return Ok(HttpAnswer::text(409, text));
+        return Ok(HttpResponse::text(409, text));
     }
     if asked.rate.is_some() {
         image.require_level(HEALING_LEVEL, "a rate for moves")?;
@@ -83,7 +83,7 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
         planning.await.map_err(|error| SubmitError::Unavailable(error.to_string()))?;
     let moves: Moves = match planned {
         Ok(planned) => planned.moves.into_iter().map(|it| (it.group, it.to)).collect(),
-        Err(error) => return Ok(HttpAnswer::text(409, format!("{error}{hint}\n"))),
+        Err(error) => return Ok(HttpResponse::text(409, format!("{error}{hint}\n"))),
     };
     let replicas =
         moves.iter().filter_map(|it| Some(describe(&image, &loads, it)?.into())).collect();
@@ -162,7 +162,7 @@ fn describe(
     })
 }
 
-async fn cancel(broker: &Broker) -> Result<HttpAnswer, SubmitError> {
+async fn cancel(broker: &Broker) -> Result<HttpResponse, SubmitError> {
     let image = broker.image();
     let partitions =
         image.topics().flat_map(|topic| &topic.partitions).filter(|it| pace::changes_nodes(it));

@@ -7,7 +7,7 @@
 //! Without `partition`, all partitions of the topic that have no majority are meant. Any shard.
 
 use metadata::{NodeId, HEALING_LEVEL};
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use super::documents::{Recovery, StalledPartition, StalledReplica};
@@ -22,9 +22,9 @@ struct Asked {
     confirm: Option<String>,
 }
 
-pub(crate) async fn recover(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn recover(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let refuse =
-        |status, reason: &dyn std::fmt::Display| HttpAnswer::text(status, format!("{reason}\n"));
+        |status, reason: &dyn std::fmt::Display| HttpResponse::text(status, format!("{reason}\n"));
     let Asked { topic, partition, confirm } = match parse(request) {
         Ok(asked) => asked,
         Err(mistake) => return refuse(400, &mistake),

@@ -14,7 +14,7 @@ use metadata::policy::{PolicyStep, Strictness, GROUPS_OF_USER_MAX};
 use metadata::{sizes, Command, Image, SubmitError, POLICY_LEVEL};
 use net::allowances::Claimant;
 use net::audit::Origin;
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde::{Deserialize, Serialize};
 
 use super::{document, parameters};
@@ -27,7 +27,7 @@ const NAME_MAX_BYTES: usize = 512;
 pub const NAME_RULE: &str = "the name of a user or a group has 1 to 512 bytes, no control \
                              character and no space at an end, and is not *";
 
-type Answered = Result<HttpAnswer, HttpAnswer>;
+type HttpResult = Result<HttpResponse, HttpResponse>;
 
 #[derive(Serialize, Deserialize)]
 pub struct Profile {
@@ -62,7 +62,7 @@ pub struct Switch {
     pub groups: BTreeMap<String, Vec<String>>,
 }
 
-pub(super) async fn profile(broker: &Broker) -> HttpAnswer {
+pub(super) async fn profile(broker: &Broker) -> HttpResponse {
     let nodes =
         profiles::of_members(broker).await.into_iter().map(|(node, it)| (node.0, it)).collect();
     let image = broker.image();
@@ -76,7 +76,7 @@ pub(super) async fn profile(broker: &Broker) -> HttpAnswer {
     })
 }
 
-pub(super) async fn set_profile(broker: &Broker, request: &HttpRequest) -> Answered {
+pub(super) async fn set_profile(broker: &Broker, request: &HttpRequest) -> HttpResult {
     let step = match Asked::of(request, &["strict"])?.flag("strict", None)? {
         true => PolicyStep::Strictness { from: Some(Strictness::Relaxed), to: Strictness::Off },
         false => PolicyStep::Strictness { from: None, to: Strictness::Relaxed },
@@ -85,7 +85,7 @@ pub(super) async fn set_profile(broker: &Broker, request: &HttpRequest) -> Answe
     Ok(profile(broker).await)
 }
 
-pub(super) fn groups(broker: &Broker) -> HttpAnswer {
+pub(super) fn groups(broker: &Broker) -> HttpResponse {
     let image = broker.image();
     document(Groups { group_acls: image.policy().matches_groups, groups: members(&image) })
 }
@@ -98,7 +98,7 @@ pub fn is_legal_name(name: &str) -> bool {
         && !name.contains(char::is_control)
 }
 
-pub(super) async fn change_groups(broker: &Broker, request: &HttpRequest) -> Answered {
+pub(super) async fn change_groups(broker: &Broker, request: &HttpRequest) -> HttpResult {
     let asked = Asked::of(request, &["user", "add", "remove"])?;
     let names = |key, prefix| {
         asked.all(key).map(move |it| it.strip_prefix(prefix).unwrap_or(it).to_owned())
@@ -131,7 +131,7 @@ pub(super) async fn change_groups(broker: &Broker, request: &HttpRequest) -> Ans
     }
 }
 
-pub(super) async fn switch(broker: &Broker, request: &HttpRequest) -> Answered {
+pub(super) async fn switch(broker: &Broker, request: &HttpRequest) -> HttpResult {
     let asked = Asked::of(request, &["enabled", "dry_run"])?;
     let (enabled, dry_run) = (asked.flag("enabled", None)?, asked.flag("dry_run", Some(false))?);
     let image = broker.image();
@@ -153,7 +153,7 @@ pub(super) async fn switch(broker: &Broker, request: &HttpRequest) -> Answered {
     Ok(document(Switch { before, enabled, dry_run, oauth_claim, acls, groups }))
 }
 
-pub(super) fn explain(broker: &Broker, request: &HttpRequest) -> Answered {
+pub(super) fn explain(broker: &Broker, request: &HttpRequest) -> HttpResult {
     let keys = ["user", "operation", "resource_type", "resource_name", "host", "groups"];
     let asked = Asked::of(request, &keys)?;
     let [user, operation, resource_type, resource_name, host, groups] =
@@ -172,23 +172,23 @@ fn members(image: &Image) -> BTreeMap<String, Vec<String>> {
     members
 }
 
-async fn submit(broker: &Broker, step: PolicyStep) -> Result<(), HttpAnswer> {
+async fn submit(broker: &Broker, step: PolicyStep) -> Result<(), HttpResponse> {
     broker.submit_for(Origin::Request, Command::Policy(step)).await.map(drop).map_err(refusal)
 }
 
-fn refusal(error: SubmitError) -> HttpAnswer {
+fn refusal(error: SubmitError) -> HttpResponse {
     let is_passing = matches!(error, SubmitError::TimedOut | SubmitError::Unavailable(_));
-    HttpAnswer::text(if is_passing { 503 } else { 409 }, format!("{error}\n"))
+    HttpResponse::text(if is_passing { 503 } else { 409 }, format!("{error}\n"))
 }
 
-fn mistake(text: String) -> HttpAnswer {
-    HttpAnswer::text(400, text + "\n")
+fn mistake(text: String) -> HttpResponse {
+    HttpResponse::text(400, text + "\n")
 }
 
 pub(super) struct Asked(Vec<(String, String)>);
 
 impl Asked {
-    pub(super) fn of(request: &HttpRequest, known: &[&str]) -> Result<Asked, HttpAnswer> {
+    pub(super) fn of(request: &HttpRequest, known: &[&str]) -> Result<Asked, HttpResponse> {
         let pairs = parameters::of(request).map_err(mistake)?;
         match pairs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
             Some((name, _)) => Err(mistake(format!(
@@ -203,7 +203,7 @@ impl Asked {
         self.0.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str())
     }
 
-    fn flag(&self, key: &str, default: Option<bool>) -> Result<bool, HttpAnswer> {
+    fn flag(&self, key: &str, default: Option<bool>) -> Result<bool, HttpResponse> {
         let given = self.all(key).last().map(|it| parameters::flag(key, it));
         given
             .or(default.map(Ok))

@@ -8,33 +8,33 @@
 //! A GET only checks, and grants nothing. The status is 409 while the nodes should wait. Any shard.
 
 use metadata::NodeId;
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use super::{json, parameters};
 use crate::cluster::stops::{self, StopRequest};
 use crate::shard::Broker;
 
-pub(super) async fn allow(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(super) async fn allow(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let decision = match parse(broker, request) {
         Ok(asked) => stops::ask(broker, asked).await.map_err(|error| error.to_string()),
         Err(mistake) => Err(mistake),
     };
     match decision {
         Ok(decision) => json(if decision.allowed { 200 } else { 409 }, &json!(decision)),
-        Err(mistake) => HttpAnswer::text(400, format!("{mistake}\n")),
+        Err(mistake) => HttpResponse::text(400, format!("{mistake}\n")),
     }
 }
 
-pub(super) async fn resume(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(super) async fn resume(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let nodes = match parse(broker, request) {
         Ok(StopRequest { nodes, force: false, maintenance: false, .. }) => nodes,
-        Ok(_) => return HttpAnswer::text(400, "the parameters are node and rack\n"),
-        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
+        Ok(_) => return HttpResponse::text(400, "the parameters are node and rack\n"),
+        Err(mistake) => return HttpResponse::text(400, format!("{mistake}\n")),
     };
     match stops::resume(broker, nodes.iter().copied().map(NodeId).collect()).await {
         Ok(()) => json(200, &json!(super::documents::Resumed { resumed: nodes })),
-        Err(error) => HttpAnswer::text(503, format!("{error}\n")),
+        Err(error) => HttpResponse::text(503, format!("{error}\n")),
     }
 }
 

@@ -4,10 +4,10 @@
 //! level=1       the new level; by default the highest one of the node that is asked
 //! dry_run=true  only checks that every member supports it
 //! ```
-//! The answer names the levels before and after, and what each new level enables.
+//! The response names the levels before and after, and what each new level enables.
 
 use metadata::{enabled_between, SubmitError, FORMAT_LEVEL};
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use super::documents::{Level, Upgrade};
@@ -15,10 +15,10 @@ use super::{json, parameters};
 use crate::api::audit::Origin;
 use crate::shard::Broker;
 
-pub(crate) async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     let (to, dry_run) = match parse(request) {
         Ok(parsed) => parsed,
-        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
+        Err(mistake) => return HttpResponse::text(400, format!("{mistake}\n")),
     };
     let from = broker.image().format_level();
     match broker.raise_format_level(Origin::Request, to, dry_run).await {
@@ -27,8 +27,8 @@ pub(crate) async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpAnswe
             let enables = enabled_between(from, to).map(level).collect();
             json(200, &json!(Upgrade { from, to, enables, dry_run }))
         }
-        Err(SubmitError::Refused(error)) => HttpAnswer::text(409, format!("{error}\n")),
-        Err(error) => HttpAnswer::text(503, format!("{error}\n")),
+        Err(SubmitError::Refused(error)) => HttpResponse::text(409, format!("{error}\n")),
+        Err(error) => HttpResponse::text(503, format!("{error}\n")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Metrics of the round trips between this node and the others. Collected on the shard that answers the scrape.
+//! Metrics of the round trips between this node and the others. Collected on the shard that serves the scrape.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The expiry of every certificate and revocation list that this node has loaded, by port or link.
 //!
-//! Collected on the shard that answers the scrape.
+//! Collected on the shard that serves the scrape.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Metrics of the whole node: cluster, build, durability, disk, process.
 //!
-//! Collected on the shard that answers the scrape. The process's own figures have the names that
+//! Collected on the shard that serves the scrape. The process's own figures have the names that
 //! Prometheus client libraries give them.
 
 use std::time::Duration;

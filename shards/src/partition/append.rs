@@ -29,7 +29,7 @@ pub struct Appended {
     /// ... if this replica leads in this term until then: later another entry may have the index.
     pub term: Term,
     pub base_offset: i64,
-    /// The time in the answer to a repeated append: the maximum timestamp of the original batch, in
+    /// The time in the response to a repeated append: the maximum timestamp of the original batch, in
     /// milliseconds. None for a first append.
     pub duplicate_of_ms: Option<i64>,
 }
@@ -307,7 +307,7 @@ pub(super) fn producer_of(header: &BatchHeader, bytes: &[u8]) -> Option<BatchInf
 
 fn append_error(error: ProposeError) -> AppendError {
     match error {
-        // A node that stops, or whose disk does not answer, is not a leader any more, so
+        // A node that stops, or whose disk does not respond, is not a leader any more, so
         // clients look for another one.
         ProposeError::NotLeader { .. }
         | ProposeError::UnknownGroup

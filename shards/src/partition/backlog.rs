@@ -89,7 +89,7 @@ struct Waiting {
     sent: Option<Sent>,
     acks: Acks,
     verified_at: Instant,
-    answer: oneshot::Sender<Result<Appended, AppendError>>,
+    response: oneshot::Sender<Result<Appended, AppendError>>,
 }
 
 impl Waiting {
@@ -142,7 +142,7 @@ impl Backlog {
             Ok(None) => {}
             Err(error) => return Err(self.noted(group, batch, sent, error)),
         }
-        let (answer, receiver) = rt::oneshot();
+        let (response, receiver) = rt::oneshot();
         let partition = partition.clone();
         let verified_at = partition.borrow().groups.shard().now();
         let waiting = Waiting {
@@ -152,7 +152,7 @@ impl Backlog {
             sent: sent.cloned(),
             acks,
             verified_at,
-            answer,
+            response,
         };
         if !self.shared.queue.borrow_mut().push(waiting) {
             return Err(self.noted(group, batch, sent, AppendError::Full(Full::Backlog)));
@@ -210,7 +210,7 @@ impl Backlog {
             return Err(AppendError::NoMajority);
         }
         let follows_failure = self.shared.failed.borrow_mut().take_previous(group, &batch.header);
-        // A follower gives its usual answer, so that the client looks for the leader.
+        // A follower gives its usual response, so that the client looks for the leader.
         let overtakes = partition.is_leader()
             && ((follows_failure && partition.may_lack_earlier(batch))
                 || sent.is_some_and(Sent::overtakes));
@@ -257,7 +257,7 @@ impl Backlog {
         self.shared.queue.borrow().waiting.len()
     }
 
-    /// A partition was deleted or is not led here any more: its waiting appends are answered.
+    /// A partition was deleted or is not led here any more: its waiting appends get their responses.
     pub(crate) fn look_again(&self) {
         if self.waiting() > 0 {
             self.shared.bell.notify_one();
@@ -296,21 +296,21 @@ impl Backlog {
             let verified = if is_next { waiting.verify() } else { Ok(()) };
             let sent = waiting.sent.as_ref();
             // A client that has left sends its batch again, so this one would be a duplicate.
-            if waiting.answer.is_closed() || sent.is_some_and(Sent::is_abandoned) {
+            if waiting.response.is_closed() || sent.is_some_and(Sent::is_abandoned) {
                 self.note_failure(waiting.group, Boundary::after(&waiting.batch.header));
-                drop(waiting.answer.send(Err(AppendError::Full(self.obstacle(waiting.group)))));
+                drop(waiting.response.send(Err(AppendError::Full(self.obstacle(waiting.group)))));
                 continue;
             }
             let turn = |()| self.take_turn(&waiting.partition, &waiting.batch, sent, waiting.acks);
             match verified.and_then(turn) {
                 Ok(Some(appended)) => {
                     self.shared.appended_count.update(|count| count + 1);
-                    drop(waiting.answer.send(Ok(appended)));
+                    drop(waiting.response.send(Ok(appended)));
                 }
                 Ok(None) => self.shared.queue.borrow_mut().keep(waiting),
                 Err(error) => {
                     let error = self.noted(waiting.group, &waiting.batch, sent, error);
-                    drop(waiting.answer.send(Err(error)));
+                    drop(waiting.response.send(Err(error)));
                 }
             }
         }
@@ -358,7 +358,7 @@ impl Queue {
 /// the append is withdrawn.
 pub struct Place {
     receiver: oneshot::Receiver<Result<Appended, AppendError>>,
-    /// None after the answer was received.
+    /// None after the response was received.
     backlog: Option<Backlog>,
 }
 
@@ -369,7 +369,7 @@ impl Future for Place {
         let told = Pin::new(&mut self.receiver).poll(context);
         told.map(|told| {
             self.backlog = None;
-            // The queue answers every append that it removes.
+            // The queue responds to every append that it removes.
             told.unwrap_or(Err(AppendError::Full(Full::Backlog)))
         })
     }

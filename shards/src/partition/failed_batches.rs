@@ -8,11 +8,11 @@
 //! - If the partition does not know the producer yet, it is appended. librdkafka concludes that the
 //!   first batch is stored too, and reports its records as delivered.
 //! - Otherwise it gets OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka raises its epoch for all
-//!   partitions, and batches whose answers were lost are stored twice.
+//!   partitions, and batches whose responses were lost are stored twice.
 //!
 //! So the [backlog](super::backlog) refuses the second batch with a retriable error too, and the
 //! producer sends both again in their order. Each failure refuses the next batch only once. A
-//! producer may have given up the first batch, and then it needs Kafka's answer to go on.
+//! producer may have given up the first batch, and then it needs Kafka's response to go on.
 //!
 //! The first batch may also have gone to another node, whose failures this one cannot know. See
 //! `Latecomers`.

@@ -70,7 +70,7 @@ use unreadable::Unreadable;
 use waiters::Waiters;
 
 /// The longest segment of an internal topic. The active one is not compacted, and a new coordinator
-/// reads all of it before it answers.
+/// reads all of it before it responds.
 const INTERNAL_SEGMENT_MAX_BYTES: u64 = 4 << 20;
 
 /// A partition, shared between the Raft driver and the handlers of its shard.

@@ -82,7 +82,7 @@ impl BatchInfo {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Append,
-    /// The log has this batch already. The retry must be answered with these values once the entry
+    /// The log has this batch already. The retry must get a response with these values once the entry
     /// at `index` is committed, or with an error if that entry is truncated.
     Duplicate {
         base_offset: i64,

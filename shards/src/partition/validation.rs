@@ -28,14 +28,14 @@ pub(crate) use effort::Effort;
 use effort::Purpose;
 pub(crate) use workers::Workers;
 
-/// The maximum number of invalid records that an answer lists.
+/// The maximum number of invalid records that a response lists.
 const OFFENDERS_MAX: usize = 100;
 
-/// Why a batch is refused, for the answer to the client.
+/// Why a batch is refused, for the response to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refused {
     pub error: ErrorCode,
-    /// Kafka finds this before it looks at the log: the answer has log start -1.
+    /// Kafka finds this before it looks at the log: the response has log start -1.
     pub hides_log_start: bool,
     /// (place in the batch, message)
     pub record_errors: Vec<(i32, String)>,
@@ -263,7 +263,7 @@ impl RecordFindings {
         }
     }
 
-    /// Where records break both rules, the answer is about the times.
+    /// Where records break both rules, the response is about the times.
     fn largest_time(self) -> Result<i64, Refused> {
         if self.count == 0 {
             return Ok(self.largest);

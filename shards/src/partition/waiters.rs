@@ -296,7 +296,7 @@ mod tests {
         assert_eq!(outcome(&mut later), Some(Outcome::LeadershipLost));
     }
 
-    /// Otherwise a produce with acks=1 is answered before its record is durable.
+    /// Otherwise a produce with acks=1 gets a response before its record is durable.
     #[test]
     fn what_takes_the_place_of_a_truncated_entry_is_waited_for() {
         let mut waiters = Waiters::default();

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use log::Offset;
 use net::http::site::Site;
-use net::{HttpAnswer, HttpRequest, LocalFuture};
+use net::{HttpRequest, HttpResponse, LocalFuture};
 
 use super::health::Problem;
 use super::rpc::RpcHandler;
@@ -97,7 +97,7 @@ pub trait Archive: Any {
     /// Whether the cluster serves no clients, because it is being restored or may have to be.
     fn keeps_clients_out(&self, broker: &Broker) -> bool;
 
-    /// Whether a node is stopping, or is down after a clean stop. Otherwise the next answer is no.
+    /// Whether a node is stopping, or is down after a clean stop. Otherwise the next result is no.
     fn knows_stops(&self) -> bool;
 
     /// Whether a partition loses its majority with such nodes. The archive could not copy a commit there.
@@ -120,11 +120,11 @@ pub struct CompactionBounds {
     pub sealed: Offset,
 }
 
-pub type Route = net::http::router::Route<fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>>;
+pub type Route = net::http::router::Route<fn(Broker, HttpRequest) -> LocalFuture<HttpResponse>>;
 
 /// A route that declares who may use it.
 pub type Endpoint =
-    net::http::router::Route<(Access, fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>)>;
+    net::http::router::Route<(Access, fn(Broker, HttpRequest) -> LocalFuture<HttpResponse>)>;
 
 /// The kinds of routes. `http/gate.rs` says what each demands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //!
 //! Unlike ListOffsets, this does not have a majority confirm the leader, which would wake every
 //! quiescent group that is monitored. So an end may be too low, but never too high.
-//! Shard 0 asks, and the shard of each partition answers.
+//! Shard 0 asks, and the shard of each partition responds.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

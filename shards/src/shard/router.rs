@@ -36,9 +36,9 @@ const SEVERAL: u64 = 0;
 
 /// One message between two shards. `H` is the handle that calls run against (the broker).
 pub(crate) enum Message<H> {
-    /// Run this call on the receiving shard and answer with the same number.
+    /// Run this call on the receiving shard and respond with the same number.
     Call { id: u64, run: Box<dyn FnOnce(H) -> Running + Send>, is_awaited: Arc<AtomicBool> },
-    /// The answer to the receiver's call with this number.
+    /// The response to the receiver's call with this number.
     Reply { id: u64, result: Boxed },
     /// The call with this number is cancelled, because its caller does not wait any more.
     Cancel { id: u64 },
@@ -58,7 +58,7 @@ impl<H: Clone + 'static> Clone for Router<H> {
 struct Inner<H: Clone + 'static> {
     shard: Shard,
     outboxes: Vec<Outbox<H>>,
-    /// Calls of this shard that other shards have not answered yet.
+    /// Calls of this shard that other shards have not responded to yet.
     waiting: RefCell<BTreeMap<u64, oneshot::Sender<Boxed>>>,
     next_call: Cell<u64>,
     messages_sent: Cell<u64>,
@@ -195,7 +195,7 @@ impl<H: Clone + 'static> Router<H> {
         self.inner.messages_sent.get()
     }
 
-    /// The number of calls of this shard that are not answered yet; for metrics and tests.
+    /// The number of calls of this shard that have no response yet; for metrics and tests.
     #[cfg(test)]
     fn calls_in_flight(&self) -> usize {
         self.inner.waiting.borrow().len()
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_run_in_order_through_a_full_ring_and_answer_their_caller() {
+    fn calls_run_in_order_through_a_full_ring_and_respond_to_their_caller() {
         on_two_shards(2, |shard, router| async move {
             let order = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
             let mut calls = Vec::new();
@@ -320,8 +320,8 @@ mod tests {
                     shard.yield_now().await;
                 }
             }
-            let answers = rt::join_all(calls).await;
-            assert!(answers.iter().enumerate().all(|(n, answer)| *answer == (1, n as u32)));
+            let responses = rt::join_all(calls).await;
+            assert!(responses.iter().enumerate().all(|(n, response)| *response == (1, n as u32)));
             assert!(order.lock().expect("no panic").is_sorted());
             assert_eq!(router.calls_in_flight(), 0);
             assert!(router.messages_sent() <= 401, "one message for each turn");

@@ -46,7 +46,7 @@ async fn replica(shard: &Shard) -> PartitionRef {
     Rc::new(RefCell::new(partition))
 }
 
-/// The answer to a consumer that has read up to `offset` at an earlier leader.
+/// The response to a consumer that has read up to `offset` at an earlier leader.
 async fn fetch_from(partition: &PartitionRef, offset: i64, from_follower: bool) -> ErrorCode {
     let ask = Ask {
         fetch_offset: offset,

@@ -96,8 +96,8 @@ fn commit_some(ports: [u16; 3], mut left: Vec<usize>) -> Vec<usize> {
 /// Commits the offset of a group; gives the error code.
 fn commit(wire: &mut Wire, number: usize) -> i16 {
     let request = requests::commit(&group(number), TOPIC, [(0, offset(number))], "");
-    let answer = wire.request(7, &request);
-    answer.topics[0].partitions[0].error_code
+    let response = wire.request(7, &request);
+    response.topics[0].partitions[0].error_code
 }
 
 /// Asks one node for a share of the groups of which nobody has told the offset yet, in all versions, without a pause.

@@ -25,8 +25,8 @@ pub fn read(port: u16, topic: &str, partition: i32, end: i64) -> Vec<u8> {
 fn fetch(wire: &mut Wire, topic: &str, partition: i32, offset: i64) -> Bytes {
     let request = requests::fetch(topic, partition, offset, 8 << 20);
     let request = request.with_max_bytes(8 << 20).with_min_bytes(1).with_max_wait_ms(200);
-    let answer = wire.request(12, &request);
-    answer.responses[0].partitions[0].records.clone().unwrap_or_default()
+    let response = wire.request(12, &request);
+    response.responses[0].partitions[0].records.clone().unwrap_or_default()
 }
 
 /// The offset of the first batch whose producer has raised its epoch, if there is one.

@@ -11,7 +11,7 @@ use super::growing::{command, json, raft_address, reserve_pair, succeeds};
 use super::nodes::Cluster;
 use crate::support::{eventually, http, Broker};
 
-fn hook(broker: &Broker) -> http::Answer {
+fn hook(broker: &Broker) -> http::Response {
     broker.signal(Signal::USR1);
     http::get(broker.port(), "/health/stoppable")
 }

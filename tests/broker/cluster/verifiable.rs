@@ -58,7 +58,7 @@ impl VerifiableProducer {
         VerifiableProducer { process: Process(child), printed, address: cluster.addresses(), topic }
     }
 
-    /// Ends it in order, with an answer for each value.
+    /// Ends it in order, with a response for each value.
     fn finish(&mut self) {
         kill_process(Pid::from_child(&self.process.0), Signal::TERM).unwrap();
         let process = &mut self.process.0;

@@ -50,7 +50,7 @@ fn fill(subject: &Subject) -> u128 {
 }
 
 #[test]
-fn topics_take_sizes_and_times_and_answer_in_json() {
+fn topics_take_sizes_and_times_and_respond_in_json() {
     on_both(|subject| {
         let settings =
             ["--config", "retention.ms = 7 days", "--config", "segment.bytes=\"1.5 GiB\""];
@@ -201,7 +201,7 @@ fn a_group_is_reset_to_a_time_and_by_a_shift() {
 }
 
 #[test]
-fn transactions_answer_in_json() {
+fn transactions_respond_in_json() {
     on_both(|subject| {
         assert_eq!(json_of(subject, "transaction list"), json!({"transactions": []}));
         assert_refused(subject, "transaction abort pay --output json", 1, "there is no");

@@ -50,9 +50,12 @@ pub(super) fn secured(raft_flags: &str) -> (Cluster, [u16; 3]) {
 
 impl Api {
     pub fn signed_in(port: u16, proof: Value) -> Api {
-        let answer = Api::at(port).raw("POST /session", proof);
-        let cookie =
-            answer.head.lines().find_map(|it| it.strip_prefix("set-cookie: ")).expect(&answer.body);
+        let response = Api::at(port).raw("POST /session", proof);
+        let cookie = response
+            .head
+            .lines()
+            .find_map(|it| it.strip_prefix("set-cookie: "))
+            .expect(&response.body);
         assert!(cookie.contains("HttpOnly; SameSite=Strict"), "{cookie}");
         Api(port, format!("Cookie: a=ä; {}\r\n", cookie.split(';').next().unwrap()))
     }

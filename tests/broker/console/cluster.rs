@@ -1,4 +1,4 @@
-//! Any node answers for the whole cluster, and says what is wrong with it.
+//! Any node responds for the whole cluster, and says what is wrong with it.
 
 use serde_json::{json, Value};
 
@@ -37,7 +37,7 @@ fn a_node_that_is_filled_again_lags() {
 }
 
 #[test]
-fn a_node_answers_for_the_others_and_names_those_that_are_lost() {
+fn a_node_responds_for_the_others_and_names_those_that_are_lost() {
     let mut cluster = Cluster::start();
     let [one, two] = [1, 2].map(|node| Api::at(cluster.port(node)));
     eventually("it knows all nodes", || cluster.brokers(1).len() == 3);
@@ -98,7 +98,7 @@ fn a_node_answers_for_the_others_and_names_those_that_are_lost() {
 }
 
 #[test]
-fn a_waiting_node_answers_on_both_of_its_ports() {
+fn a_waiting_node_responds_on_both_of_its_ports() {
     let (mut cluster, admin) = (Cluster::new(), ports::reserve());
     let flags = ["--admin-port", &admin.to_string()];
     cluster.begin_at(1, Box::new(|_| {}), tempfile::tempdir().unwrap(), &flags);

@@ -20,7 +20,7 @@ use std::process::Command;
 
 use serde_json::{json, Value};
 
-use crate::support::http::{get, request_with, send, Answer};
+use crate::support::http::{get, request_with, send, Response};
 use crate::support::{output, Broker};
 
 /// A port, and the headers that say who calls.
@@ -33,7 +33,7 @@ impl Api {
     }
 
     /// `line` is a method and a path. A null body is left out.
-    fn raw(&self, line: &str, body: Value) -> Answer {
+    fn raw(&self, line: &str, body: Value) -> Response {
         let (method, path) = line.split_once(' ').unwrap();
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let headers = format!("Host: localhost:{}\r\n{}", self.0, self.1);
@@ -46,9 +46,9 @@ impl Api {
 
     #[track_caller]
     pub fn expect(&self, status: u16, line: &str, body: Value) -> Value {
-        let answer = self.raw(line, body);
-        assert_eq!(answer.status, status, "{line}: {}", answer.body);
-        serde_json::from_str(&answer.body).unwrap_or_default()
+        let response = self.raw(line, body);
+        assert_eq!(response.status, status, "{line}: {}", response.body);
+        serde_json::from_str(&response.body).unwrap_or_default()
     }
 
     #[track_caller]
@@ -56,7 +56,7 @@ impl Api {
         self.expect(200, &format!("GET {path}"), Value::Null)
     }
 
-    /// The answer, which may be an error while the cluster changes.
+    /// The response, which may be an error while the cluster changes.
     pub fn peek(&self, path: &str) -> Value {
         self.raw(&format!("GET {path}"), Value::Null).body.parse().unwrap()
     }

@@ -143,7 +143,7 @@ fn a_batch_that_decompresses_too_far_names_the_offset_after_it() {
 
 #[test]
 #[ignore = "long: .ci/run broker-long runs it"]
-fn clients_that_read_nothing_stop_no_write_and_lose_their_answers() {
+fn clients_that_read_nothing_stop_no_write_and_lose_their_responses() {
     let broker = Broker::start_with(&["--shards", "1"]);
     let api = Api::at(broker.port());
     api.create("t", 1);

@@ -15,8 +15,8 @@ fn loopback() -> Vec<IpAddr> {
     all.into_iter().filter(|ip| TcpListener::bind((*ip, 0)).is_ok()).collect()
 }
 
-/// Of all addresses, only the wildcard also answers at 127.0.0.9.
-fn answering(port: u16) -> BTreeSet<IpAddr> {
+/// Of all addresses, only the wildcard also responds at 127.0.0.9.
+fn responding_addresses(port: u16) -> BTreeSet<IpAddr> {
     let all = loopback().into_iter().chain([[127, 0, 0, 9].into()]);
     all.filter(|ip| TcpStream::connect((*ip, port)).is_ok()).collect()
 }
@@ -28,7 +28,7 @@ fn two_ports() -> u16 {
 }
 
 fn is_open(port: u16) -> bool {
-    answering(port).len() > loopback().len()
+    responding_addresses(port).len() > loopback().len()
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn every_port_of_a_plain_node_is_on_loopback_for_both_versions_of_ip() {
     let flags = format!("--admin-port {admin} --metrics-port {metrics}");
     let broker = Broker::start_with(&words(&flags));
     for port in [broker.port(), admin, metrics] {
-        assert_eq!(answering(port), BTreeSet::from_iter(loopback()), "{port}");
+        assert_eq!(responding_addresses(port), BTreeSet::from_iter(loopback()), "{port}");
     }
     for (number, ip) in loopback().into_iter().enumerate() {
         let address = SocketAddr::new(ip, broker.port());
@@ -91,7 +91,7 @@ fn a_cluster_on_one_host_closes_its_raft_ports_and_stays_whole() {
     second.terminate();
     second.restart_with(&words(&join));
     for port in [seed.port(), seed.port() + 1, second.port(), second.port() + 1] {
-        assert_eq!(answering(port), BTreeSet::from_iter(loopback()), "{port}");
+        assert_eq!(responding_addresses(port), BTreeSet::from_iter(loopback()), "{port}");
     }
     eventually("the node has its new address", || {
         let status = String::from_utf8(ask("cluster status").stdout).unwrap();

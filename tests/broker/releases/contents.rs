@@ -128,13 +128,13 @@ pub fn settings(nodes: &Nodes, kind: i8, name: &str) -> Vec<String> {
         configuration_keys: None,
     });
     let request = message!(DescribeConfigsRequest { resources: vec![resource] });
-    let mut answer = nodes.ask(4, &request, |it| it.results[0].error_code);
+    let mut response = nodes.ask(4, &request, |it| it.results[0].error_code);
     let is_set = |source| match kind {
         TOPIC => source == 1,
         GROUP => source == 8,
         _ => [2, 3].contains(&source),
     };
-    let set = answer.results.remove(0).configs.into_iter().filter(|it| is_set(it.config_source));
+    let set = response.results.remove(0).configs.into_iter().filter(|it| is_set(it.config_source));
     set.map(|it| format!("setting {name} {} {:?} {}", it.name, it.value, it.config_source))
         .collect()
 }
@@ -240,12 +240,12 @@ fn producers(nodes: &Nodes, topic: &str, number: i32) -> Vec<String> {
         partition_indexes: vec![number]
     });
     let request = message!(DescribeProducersRequest { topics: vec![asked] });
-    let answer = nodes.ask(0, &request, |it| it.topics[0].partitions[0].error_code);
+    let response = nodes.ask(0, &request, |it| it.topics[0].partitions[0].error_code);
     let line = |it: &describe_producers_response::ProducerState| {
         let (id, epoch) = (it.producer_id.0, it.producer_epoch);
         format!("producer {topic} {number} {id} {epoch} {} {}", it.last_sequence, it.last_timestamp)
     };
-    answer.topics[0].partitions[0].active_producers.iter().map(line).collect()
+    response.topics[0].partitions[0].active_producers.iter().map(line).collect()
 }
 
 pub fn commits(nodes: &Nodes, group: &str) -> Vec<String> {

@@ -71,7 +71,7 @@ fn what_this_build_founds_has_its_highest_level() {
 }
 
 #[test]
-fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
+fn the_level_is_raised_when_all_members_respond_and_keeps_old_releases_out() {
     let setup = Setup::of(BEFORE_LEVELS);
     let mut cluster = open_cluster(&setup, "cluster-stopped");
     let address = cluster.address(1);
@@ -182,8 +182,8 @@ fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
     ];
     for node in [1, 2] {
         for (kind, body, reason) in commands {
-            let answer = Mock::connect(&mut cluster, node, 12).unwrap().propose(kind, body);
-            assert!(answer.contains(reason), "{answer}");
+            let response = Mock::connect(&mut cluster, node, 12).unwrap().propose(kind, body);
+            assert!(response.contains(reason), "{response}");
         }
     }
     cluster.node(3).restart();
@@ -276,7 +276,7 @@ impl Mock {
         String::from_utf8_lossy(&self.exchange(&head, &request, 0).unwrap()).into_owned()
     }
 
-    /// Sends a message, and returns the body of the answer, whose head has its length at `length_at`.
+    /// Sends a message, and returns the body of the response, whose head has its length at `length_at`.
     fn exchange(&mut self, head: &[u8], body: &[u8], length_at: usize) -> std::io::Result<Vec<u8>> {
         let crc = crc32c::crc32c(&[head, body].concat()).to_le_bytes();
         self.0.write_all(&[head, &crc, body].concat())?;

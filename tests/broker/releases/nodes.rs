@@ -1,4 +1,4 @@
-//! Requests to whichever node of a cluster can answer them.
+//! Requests to whichever node of a cluster can respond to them.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ impl Nodes {
         Nodes((1..=3).map(|node| cluster.port(node)).collect())
     }
 
-    /// Asks one node after the other, until `error` finds code 0 in an answer.
+    /// Asks one node after the other, until `error` finds code 0 in a response.
     pub fn ask<R: Request<Response: Debug>>(
         &self,
         version: i16,

@@ -7,7 +7,7 @@ use serde_json::{json, Value};
 use super::setup::Setup;
 use super::surface::{fields, Lines};
 use crate::support::eventually;
-use crate::support::http::{send, Answer};
+use crate::support::http::{send, Response};
 
 pub const TOPIC: &str = "_schemas";
 
@@ -172,7 +172,7 @@ fn succeed(setup: &Setup, request: &str, body: &Value) -> Value {
 }
 
 /// Repeats `METHOD PATH` while `_schemas` is unavailable.
-fn call(setup: &Setup, request: &str, body: &Value) -> Answer {
+fn call(setup: &Setup, request: &str, body: &Value) -> Response {
     let (method, path) = request.split_once(' ').unwrap();
     let headers = "Host: localhost\r\nContent-Type: application/json\r\n";
     let mut response = None;

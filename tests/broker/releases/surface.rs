@@ -144,7 +144,7 @@ pub fn of_tiered_archive(release: &str, program: &Path) -> Lines {
     lines
 }
 
-/// What a running node answers over HTTP. The routes that are tried are those of the manual.
+/// The responses of a running node over HTTP. The routes that are tried are those of the manual.
 pub fn of_node(port: u16) -> Lines {
     let (mut lines, manual) = (Lines::new(), document("docs/reference/http.md"));
     let cells = manual
@@ -153,11 +153,11 @@ pub fn of_node(port: u16) -> Lines {
         .filter_map(|line| line.split('|').nth(1));
     for path in cells.flat_map(|cell| cell.split('`').filter_map(|it| it.strip_prefix('/'))) {
         for method in ["GET", "POST"] {
-            let answer = request(port, method, &format!("/{path}"));
-            if ![404, 405].contains(&answer.status) {
+            let response = request(port, method, &format!("/{path}"));
+            if ![404, 405].contains(&response.status) {
                 let route = format!("{method} /{path}");
                 fields(
-                    &serde_json::from_str(&answer.body).unwrap_or_default(),
+                    &serde_json::from_str(&response.body).unwrap_or_default(),
                     &format!("field {route} "),
                     &mut lines,
                 );

@@ -284,9 +284,9 @@ fn find_coordinator(nodes: &Nodes, kind: i8, key: &str) {
 
 pub fn producer_id(nodes: &Nodes, transactional: Option<&str>) -> (i64, i16) {
     transactional.into_iter().for_each(|id| find_coordinator(nodes, 1, id));
-    let answer =
+    let response =
         nodes.ask(2, &requests::init_producer(transactional, TIMEOUT_MS), |it| it.error_code);
-    (answer.producer_id.0, answer.producer_epoch)
+    (response.producer_id.0, response.producer_epoch)
 }
 
 /// Returns the member and its generation.

@@ -202,12 +202,12 @@ impl State {
 
     fn write(&mut self, unique: u64, write: Extent) {
         if !self.powered {
-            return self.answer(unique, Err(EIO));
+            return self.respond(unique, Err(EIO));
         }
         let length = write.bytes.len() as u64;
         let replaced = self.put(write.start, &write.bytes);
         self.unflushed.push((write, replaced));
-        self.answer(unique, Ok(&length.to_le_bytes()));
+        self.respond(unique, Ok(&length.to_le_bytes()));
     }
 
     fn flush(&mut self) -> Result<(), i32> {
@@ -229,8 +229,8 @@ impl State {
     }
 
     /// `struct fuse_out_header`, and what follows it.
-    fn answer(&self, unique: u64, answer: Result<&[u8], i32>) {
-        let (error, body) = match answer {
+    fn respond(&self, unique: u64, response: Result<&[u8], i32>) {
+        let (error, body) = match response {
             Ok(body) => (0, body),
             Err(code) => (-code, &[][..]),
         };
@@ -271,7 +271,7 @@ mod opcode {
     pub const DESTROY: u32 = 38;
 }
 
-/// Answers the kernel until the file is unmounted.
+/// Responds to the kernel until the file is unmounted.
 fn serve(mut fuse: File, state: &Mutex<State>) {
     let mut buffer = vec![0; WRITE_MAX_BYTES as usize + 4096];
     loop {
@@ -292,16 +292,16 @@ fn handle(request: &[u8], state: &mut State) {
     // Of reads and writes: after the file's handle.
     let extent = || (u64_at(48) as usize, u32_at(56) as usize);
     match operation {
-        opcode::INIT => state.answer(unique, Ok(&greeting())),
-        opcode::GETATTR => state.answer(unique, Ok(&state.attributes())),
+        opcode::INIT => state.respond(unique, Ok(&greeting())),
+        opcode::GETATTR => state.respond(unique, Ok(&state.attributes())),
         opcode::OPEN => {
             // FOPEN_DIRECT_IO and FOPEN_PARALLEL_DIRECT_WRITES: no page cache in between.
             let flags = 1_u64 | 1 << 6;
-            state.answer(unique, Ok(&[1_u64.to_le_bytes(), flags.to_le_bytes()].concat()));
+            state.respond(unique, Ok(&[1_u64.to_le_bytes(), flags.to_le_bytes()].concat()));
         }
         opcode::READ => {
             let (start, length) = extent();
-            state.answer(unique, state.read(start, length));
+            state.respond(unique, state.read(start, length));
         }
         opcode::WRITE => {
             let (start, length) = extent();
@@ -314,11 +314,11 @@ fn handle(request: &[u8], state: &mut State) {
         }
         opcode::FSYNC => {
             let flushed = state.flush();
-            state.answer(unique, flushed.map(|()| &[][..]));
+            state.respond(unique, flushed.map(|()| &[][..]));
         }
-        opcode::FLUSH | opcode::RELEASE | opcode::DESTROY => state.answer(unique, Ok(&[])),
+        opcode::FLUSH | opcode::RELEASE | opcode::DESTROY => state.respond(unique, Ok(&[])),
         opcode::FORGET | opcode::INTERRUPT => {}
-        _ => state.answer(unique, Err(ENOSYS)),
+        _ => state.respond(unique, Err(ENOSYS)),
     }
 }
 

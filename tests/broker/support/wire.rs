@@ -77,7 +77,7 @@ impl Wire {
         }
     }
 
-    /// Sends a well-formed request and gives the answer's body and its header's correlation id.
+    /// Sends a well-formed request and gives the response's body and its header's correlation id.
     pub fn call<Request: Encodable>(
         &mut self,
         key: ApiKey,
@@ -96,10 +96,10 @@ impl Wire {
         let mut request = header(key, version, id);
         request.extend_from_slice(body);
         self.send_frame(&request);
-        let mut answer = self.receive()?;
-        let header = ResponseHeader::decode(&mut answer, key.response_header_version(version));
+        let mut response = self.receive()?;
+        let header = ResponseHeader::decode(&mut response, key.response_header_version(version));
         assert_eq!(header.unwrap().correlation_id, id);
-        Some(answer)
+        Some(response)
     }
 
     /// As [`Wire::call`], decoded, nothing left over.
@@ -109,9 +109,9 @@ impl Wire {
         version: i16,
         request: &Request,
     ) -> Response {
-        let mut answer = self.call(key, version, request).expect("an answer");
-        let response = Response::decode(&mut answer, version).unwrap();
-        assert!(answer.is_empty(), "{} bytes after the answer", answer.len());
+        let mut reply = self.call(key, version, request).expect("an answer");
+        let response = Response::decode(&mut reply, version).unwrap();
+        assert!(reply.is_empty(), "{} bytes after the answer", reply.len());
         response
     }
 

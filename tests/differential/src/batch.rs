@@ -214,7 +214,7 @@ fn decompress(codec: i16, payload: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// The records of a Fetch answer, batch by batch. A cut last batch is legal, and left out.
+/// The records of a Fetch response, batch by batch. A cut last batch is legal, and left out.
 pub(crate) fn taken_apart(mut bytes: &[u8]) -> Node {
     let mut batches = Vec::new();
     while bytes.len() >= HEADER_BYTES {

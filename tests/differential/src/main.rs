@@ -1,5 +1,5 @@
 //! Sends the same scripted requests to Apache Kafka and to this broker, and compares every field
-//! of every answer.
+//! of every response.
 //!
 //!     differential KAFKA_PORT PORT [SECTION…]
 //!     differential KAFKA_PORT PORT cluster

@@ -1,7 +1,7 @@
 //! The two brokers, asked the same, and what differed.
 //!
 //! A step sends one request to each and compares everything that comes back; scripts get both
-//! answers, for ids that the next request needs. A broker that closed the connection gets a new one
+//! responses, for ids that the next request needs. A broker that closed the connection gets a new one
 //! with the next step. Owns the list of differences; whether one is accepted is decided later.
 
 use std::collections::BTreeMap;
@@ -30,10 +30,10 @@ use crate::wire::{Connection, Outcome, LIMIT};
 pub(crate) const KAFKA: usize = 0;
 pub(crate) const HERE: usize = 1;
 
-/// How long an answer may take to become equal where one of the brokers shows changes late.
+/// How long a response may take to become equal where one of the brokers shows changes late.
 const SETTLES_WITHIN: Duration = Duration::from_secs(1);
 
-/// Answers whose lists have no order that a client could rely on.
+/// Responses whose lists have no order that a client could rely on.
 const FREE_ORDER: &[ApiKey] = &[
     ApiKey::Metadata,
     ApiKey::DescribeConfigs,
@@ -62,7 +62,7 @@ const FREE_ORDER: &[ApiKey] = &[
     ApiKey::DescribeClientQuotas,
 ];
 
-/// A request whose answer can be shown field by field.
+/// A request whose response can be shown field by field.
 pub(crate) trait Ask: Request<Response: Debug> {}
 
 impl<R: Request<Response: Debug>> Ask for R {}
@@ -89,7 +89,7 @@ pub(crate) struct Pair {
     ranges: BTreeMap<i16, (i16, i16)>,
 }
 
-/// What came back, as a tree; and decoded, if it was an answer.
+/// What came back, as a tree; and decoded, if it was a response.
 type Seen<T> = (Node, Option<T>);
 
 impl Pair {
@@ -117,8 +117,8 @@ impl Pair {
             configs: vec![config],
         });
         let request = message!(IncrementalAlterConfigsRequest { resources: vec![resource] });
-        let answer = alone(self.ports[HERE], 1, &request);
-        assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+        let response = alone(self.ports[HERE], 1, &request);
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
 
     /// What follows belongs to this part of the comparison.
@@ -154,9 +154,9 @@ impl Pair {
         request: impl Fn(usize) -> R,
     ) -> Both<Option<R::Response>> {
         let mut lane = std::mem::replace(&mut self.main, Lane([None, None]));
-        let answers = self.ask_on(&mut lane, what, version, request);
+        let responses = self.ask_on(&mut lane, what, version, request);
         self.main = lane;
-        answers
+        responses
     }
 
     /// As [`Pair::ask`], in every version that both serve.
@@ -168,7 +168,7 @@ impl Pair {
     }
 
     /// As [`Pair::ask`], for a change that one broker shows later than it acknowledged it: asks
-    /// again until both answer the same.
+    /// again until both respond the same.
     pub(crate) fn settle<R: Ask>(
         &mut self,
         what: &str,
@@ -179,9 +179,9 @@ impl Pair {
         let names = self.names.clone();
         let known = self.differences.len();
         loop {
-            let answers = self.ask(what, version, &request);
+            let responses = self.ask(what, version, &request);
             if self.differences.len() == known || Instant::now() > deadline {
-                return answers;
+                return responses;
             }
             self.differences.truncate(known);
             self.steps -= 1;
@@ -205,7 +205,7 @@ impl Pair {
         self.receive_on::<R>(lane, pending)
     }
 
-    /// Sends without waiting: for requests that another one must answer.
+    /// Sends without waiting: for requests whose response depends on another one.
     pub(crate) fn send_on<R: Ask>(
         &mut self,
         lane: &mut Lane,
@@ -229,7 +229,7 @@ impl Pair {
         Pending { step, version, ids }
     }
 
-    /// The answers to what was sent, compared.
+    /// The responses to what was sent, compared.
     pub(crate) fn receive_on<R: Ask>(
         &mut self,
         lane: &mut Lane,
@@ -249,11 +249,11 @@ impl Pair {
             let key = ApiKey::try_from(R::KEY).expect("a known key");
             let connection = lane.0[side].as_mut().expect("it was sent on this lane");
             match connection.receive(key, version, ids[side], limit) {
-                Outcome::Answer(mut body) => {
-                    let answer = R::Response::decode(&mut body, version);
-                    let answer = answer.unwrap_or_else(|e| panic!("{step} side {side}: {e}"));
+                Outcome::Response(mut body) => {
+                    let response = R::Response::decode(&mut body, version);
+                    let response = response.unwrap_or_else(|e| panic!("{step} side {side}: {e}"));
                     assert!(body.is_empty(), "{step} side {side}: bytes after the answer");
-                    (Node::read(&format!("{answer:?}")), Some(answer))
+                    (Node::read(&format!("{response:?}")), Some(response))
                 }
                 other => {
                     lane.0[side] = None;
@@ -267,7 +267,7 @@ impl Pair {
         [first, second]
     }
 
-    /// Bytes as they are on a connection of their own; compares what becomes of it. An answer is
+    /// Bytes as they are on a connection of their own; compares what becomes of it. A response is
     /// compared as raw bytes.
     pub(crate) fn raw(&mut self, what: &str, bytes: &[u8]) {
         let step = format!("{}: {what}", self.section);
@@ -279,7 +279,7 @@ impl Pair {
         self.compare(&step, seen, false);
     }
 
-    /// A value that was found otherwise than as a field of an answer.
+    /// A value that was found otherwise than as a field of a response.
     pub(crate) fn compare_values(&mut self, what: &str, field: &str, kafka: String, here: String) {
         let step = format!("{}: {what}", self.section);
         self.steps += 1;
@@ -288,7 +288,7 @@ impl Pair {
         }
     }
 
-    /// Answers that the caller has fetched itself.
+    /// Responses that the caller has fetched itself.
     pub(crate) fn compare_trees(&mut self, what: &str, seen: Both<Node>, free_order: bool) {
         self.compare(&format!("{}: {what}", self.section), seen, free_order);
     }
@@ -302,7 +302,7 @@ impl Pair {
         self.ports
     }
 
-    /// Asks each broker until its answer is good; nothing is compared.
+    /// Asks each broker until its response is good; nothing is compared.
     pub(crate) fn wait<R: Ask>(
         &self,
         version: i16,
@@ -362,8 +362,8 @@ impl Pair {
             topics: Some(vec![message!(MetadataRequestTopic { name: topic })]),
         });
         self.ports.map(|port| {
-            let answer = alone(port, 12, &request);
-            let topic = answer
+            let response = alone(port, 12, &request);
+            let topic = response
                 .topics
                 .into_iter()
                 .find(|one| one.name.as_ref().is_some_and(|name| *name == TopicName(text(topic))));
@@ -404,7 +404,7 @@ pub(crate) fn alone<R: Ask>(port: u16, version: i16, request: &R) -> R::Response
     request.encode(&mut body, version).expect("a request");
     let id = connection.send(key, version, &body);
     match connection.receive(key, version, id, LIMIT) {
-        Outcome::Answer(mut body) => R::Response::decode(&mut body, version).expect("an answer"),
+        Outcome::Response(mut body) => R::Response::decode(&mut body, version).expect("an answer"),
         other => panic!("{key:?} v{version}: {other:?}"),
     }
 }
@@ -415,7 +415,7 @@ fn open(port: u16) -> Option<Connection> {
 
 pub(crate) fn outcome(outcome: &Outcome) -> Node {
     let value = match outcome {
-        Outcome::Answer(bytes) => Node::Bytes(bytes.to_vec()),
+        Outcome::Response(bytes) => Node::Bytes(bytes.to_vec()),
         Outcome::Closed => Node::Token("closed".into()),
         Outcome::Silent => Node::Token("silent".into()),
     };

@@ -1,12 +1,12 @@
-//! An answer as a tree of named values, made from its derived `Debug` text.
+//! A response as a tree of named values, made from its derived `Debug` text.
 //!
 //! All messages of the codec crate derive `Debug`, so that one small reader of that notation gives
-//! every field of every API a path, without code for each of them. Record batches within an answer
+//! every field of every API a path, without code for each of them. Record batches within a response
 //! are taken apart too. Knows nothing of brokers.
 
 use crate::batch;
 
-/// One value of an answer.
+/// One value of a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Node {
     /// A number, a boolean, an id; `null` for what is absent.
@@ -206,8 +206,8 @@ mod tests {
         let topic = metadata_response::MetadataResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_static_str("a \"b\", {c}"))))
             .with_error_code(3);
-        let answer = MetadataResponse::default().with_topics(vec![topic]);
-        let leaves = Node::read(&format!("{answer:?}")).leaves();
+        let response = MetadataResponse::default().with_topics(vec![topic]);
+        let leaves = Node::read(&format!("{response:?}")).leaves();
         let value = |path: &str| {
             leaves.iter().find(|(known, _)| known == path).map(|(_, value)| value.as_str())
         };

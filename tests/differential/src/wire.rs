@@ -1,7 +1,7 @@
 //! One connection that speaks Kafka's framing, to either broker.
 //!
 //! Sends bytes as it is told, well-formed or not, and says what came back. Never retries and never
-//! interprets an answer; blocking, bounded by a limit on every read.
+//! interprets a response; blocking, bounded by a limit on every read.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -11,15 +11,15 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-/// The longest wait for an answer that must come.
+/// The longest wait for a response that must come.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
 /// What a broker did with a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The body of an answer, after a header with the right correlation id.
-    Answer(Bytes),
-    /// The connection ended without an answer.
+    /// The body of a response, after a header with the right correlation id.
+    Response(Bytes),
+    /// The connection ended without a response.
     Closed,
     /// Neither, for as long as was waited.
     Silent,
@@ -62,7 +62,7 @@ impl Connection {
         id
     }
 
-    /// The answer to the request `id`.
+    /// The response to the request `id`.
     pub(crate) fn receive(
         &mut self,
         key: ApiKey,
@@ -71,12 +71,12 @@ impl Connection {
         limit: Duration,
     ) -> Outcome {
         let mut frame = match self.frame(limit) {
-            Outcome::Answer(frame) => frame,
+            Outcome::Response(frame) => frame,
             other => return other,
         };
         let header = ResponseHeader::decode(&mut frame, key.response_header_version(version));
         assert_eq!(header.expect("a response header").correlation_id, id, "correlation id");
-        Outcome::Answer(frame)
+        Outcome::Response(frame)
     }
 
     /// The next frame, whatever it is.
@@ -88,7 +88,7 @@ impl Connection {
         }
         let mut body = vec![0; i32::from_be_bytes(length) as usize];
         match self.stream.read_exact(&mut body) {
-            Ok(()) => Outcome::Answer(body.into()),
+            Ok(()) => Outcome::Response(body.into()),
             Err(error) => of_error(&error),
         }
     }

@@ -46,8 +46,8 @@ impl ClusterClient {
     /// Deletes all records of a partition.
     pub async fn delete_records(&self, leader: usize, topic: &'static str, partition: usize) {
         let request = requests::delete_records(topic, partition as i32, -1, 10_000);
-        let answer = self.call(leader, &request, 2).await;
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        let response = self.call(leader, &request, 2).await;
+        assert_eq!(response.topics[0].partitions[0].error_code, 0);
     }
 
     /// Sends the first batch of an idempotent producer; gives code and offset.
@@ -244,7 +244,7 @@ fn a_follower_for_which_clients_wait_catches_up_at_full_speed() {
     assert!(busy < quiet + Duration::from_secs(1), "{busy:?} instead of {quiet:?}");
 }
 
-/// An orchestrator restarts the next node when this path answers.
+/// An orchestrator restarts the next node when this path responds.
 #[test]
 fn a_node_is_synced_when_it_has_what_it_has_missed() {
     const RECORDS: i64 = 200;
@@ -266,10 +266,10 @@ fn a_node_is_synced_when_it_has_what_it_has_missed() {
     cluster.disk(3).set_faults(DiskFaults { slow_by_ns: 100_000_000, ..DiskFaults::default() });
     cluster.client(|client| async move {
         client.shard.sleep(Duration::from_secs(3)).await;
-        let answer = client.request(3, "GET", "/health/synced").await;
+        let response = client.request(3, "GET", "/health/synced").await;
         assert!(
-            answer.contains(" 503 ") && answer.contains("partition 0 of topic spread"),
-            "{answer}"
+            response.contains(" 503 ") && response.contains("partition 0 of topic spread"),
+            "{response}"
         );
         while !client.request(3, "GET", "/health/synced").await.contains(" 200 ") {
             client.shard.sleep(Duration::from_millis(50)).await;

@@ -24,7 +24,7 @@ use rt::Shard;
 
 use crate::cluster::ground::PORT;
 
-/// Virtual time in which a broker without faults must have answered.
+/// Virtual time in which a broker without faults must have responded.
 const PATIENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -41,13 +41,13 @@ impl ClusterClient {
         loop {
             let connecting = Client::connect(&self.shard, address, "test");
             if let Ok(Ok(mut client)) = self.shard.timeout(PATIENCE, connecting).await {
-                let answer = self.shard.timeout(PATIENCE, client.call(request, version)).await;
-                match answer.expect("an answer in time") {
+                let response = self.shard.timeout(PATIENCE, client.call(request, version)).await;
+                match response.expect("an answer in time") {
                     // A node that waits for its cluster disconnects clients.
                     Err(ClientError::Closed) => {}
                     Err(ClientError::Io(error))
                         if error.kind() == std::io::ErrorKind::ConnectionReset => {}
-                    answer => return answer.expect("a well-formed answer"),
+                    response => return response.expect("a well-formed answer"),
                 }
             }
             self.shard.sleep(PAUSE).await;
@@ -113,8 +113,8 @@ impl ClusterClient {
             .with_topic_name(name("__cluster_metadata"))
             .with_partitions(vec![partition]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let answer = self.call(asked, &request, 2).await;
-        answer.topics.into_iter().flat_map(|topic| topic.partitions).collect()
+        let response = self.call(asked, &request, 2).await;
+        response.topics.into_iter().flat_map(|topic| topic.partitions).collect()
     }
 
     /// Removes a node that is dead from the cluster, as soon as `asked` sees that it is.
@@ -171,7 +171,7 @@ impl ClusterClient {
         requests::produced(&self.write(node, topic, partition, value).await)
     }
 
-    /// The same with the whole answer.
+    /// The same with the whole response.
     pub async fn write(
         &self,
         node: usize,
@@ -210,8 +210,8 @@ impl ClusterClient {
 
     /// Has the replicas of a partition moved to these nodes; returns when that has begun.
     pub async fn assign(&self, asked: usize, topic: &str, partition: i32, nodes: &[i32]) {
-        let answer = self.call(asked, &assign_request(topic, partition, nodes), 0).await;
-        assert_eq!(answer.responses[0].partitions[0].error_code, 0);
+        let response = self.call(asked, &assign_request(topic, partition, nodes), 0).await;
+        assert_eq!(response.responses[0].partitions[0].error_code, 0);
     }
 
     /// The same at a node that may not be able to; says whether the move has begun.
@@ -222,17 +222,17 @@ impl ClusterClient {
         partition: i32,
         nodes: &[i32],
     ) -> bool {
-        let answer = self.ask(asked, &assign_request(topic, partition, nodes), 0).await;
-        let answer = answer.ok().filter(|answer| answer.error_code == 0);
-        answer.is_some_and(|answer| answer.responses[0].partitions[0].error_code == 0)
+        let response = self.ask(asked, &assign_request(topic, partition, nodes), 0).await;
+        let response = response.ok().filter(|response| response.error_code == 0);
+        response.is_some_and(|response| response.responses[0].partitions[0].error_code == 0)
     }
 
     /// The node that coordinates a group, according to node `asked`.
     pub async fn coordinator(&self, asked: usize, group: &str) -> usize {
         let request = coordinator_request(group);
         loop {
-            let answer = self.call(asked, &request, 4).await;
-            let found = &answer.coordinators[0];
+            let response = self.call(asked, &request, 4).await;
+            let found = &response.coordinators[0];
             if found.error_code == 0 {
                 return found.node_id.0 as usize;
             }
@@ -248,8 +248,8 @@ impl ClusterClient {
 
     /// The committed offset of partition 0 of "spread"; none if the node does not say.
     pub async fn committed(&self, node: usize, group: &str) -> Option<i64> {
-        let answer = self.call(node, &committed_request(group, "spread"), 7).await;
-        (answer.error_code == 0).then(|| answer.topics[0].partitions[0].committed_offset)
+        let response = self.call(node, &committed_request(group, "spread"), 7).await;
+        (response.error_code == 0).then(|| response.topics[0].partitions[0].committed_offset)
     }
 
     /// Reads a partition from `offset` on, without waiting for more.
@@ -262,8 +262,8 @@ impl ClusterClient {
         version: i16,
     ) -> Fetched {
         let request = fetch_request(topic, partition, offset);
-        let answer = self.call(node, &request, version).await;
-        let partition = &answer.responses[0].partitions[0];
+        let response = self.call(node, &request, version).await;
+        let partition = &response.responses[0].partitions[0];
         let mut bytes = partition.records.clone().unwrap_or_default();
         let batches = std::iter::from_fn(|| Batch::split_from(&mut bytes).ok());
         let records = batches.map(|batch| batch.header.record_count).sum();
@@ -273,8 +273,8 @@ impl ClusterClient {
     /// The node from which a consumer in `rack` is told to read; -1 if it is to stay.
     pub async fn nearer(&self, node: usize, topic: &str, partition: usize, rack: &str) -> i32 {
         let request = fetch_request(topic, partition, 0).with_rack_id(text(rack));
-        let answer = self.call(node, &request, 11).await;
-        answer.responses[0].partitions[0].preferred_read_replica.0
+        let response = self.call(node, &request, 11).await;
+        response.responses[0].partitions[0].preferred_read_replica.0
     }
 
     /// Code and the offset that the next record gets.
@@ -324,7 +324,7 @@ pub fn fetch_request(topic: &str, partition: usize, offset: i64) -> FetchRequest
     requests::fetch(topic, partition as i32, offset, 1 << 20).with_max_bytes(1 << 20)
 }
 
-/// The answer to a fetch of one partition.
+/// The response to a fetch of one partition.
 pub struct Fetched {
     pub code: i16,
     pub records: i32,

@@ -23,7 +23,7 @@ use crate::cluster::client::{
 use crate::cluster::ground::PORT;
 use crate::cluster::history::{stored, Sent, Shared, Stored};
 
-/// How long these clients wait for an answer.
+/// How long these clients wait for a response.
 const PATIENCE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(60);
 /// What a lull adds to a pause at most. It is below the session timeout of group members.
@@ -56,8 +56,8 @@ impl ClusterClient {
         version: i16,
     ) -> Result<R::Response, Broken> {
         let mut client = self.connect(node).await?;
-        let answer = self.shard.timeout(PATIENCE, client.call(request, version)).await;
-        answer.map_err(|_| Broken)?.map_err(|_| Broken)
+        let response = self.shard.timeout(PATIENCE, client.call(request, version)).await;
+        response.map_err(|_| Broken)?.map_err(|_| Broken)
     }
 
     /// A partition as some node shows it.
@@ -80,8 +80,8 @@ impl ClusterClient {
     async fn end_and_replicas(&self, partition: usize) -> Result<(i64, Vec<usize>), Broken> {
         let shown = self.shown(partition).await?;
         let leader = usize::try_from(shown.leader_id.0).map_err(|_| Broken)?;
-        let answer = self.ask(leader, &end_request(TOPIC, partition), 5).await?;
-        let told = &answer.topics[0].partitions[0];
+        let response = self.ask(leader, &end_request(TOPIC, partition), 5).await?;
+        let told = &response.topics[0].partitions[0];
         let nodes = shown.replica_nodes.iter().map(|node| node.0 as usize).collect();
         if told.error_code == 0 {
             Ok((told.offset, nodes))
@@ -92,9 +92,9 @@ impl ClusterClient {
 
     async fn producer_id(&self) -> Result<i64, Broken> {
         let request = requests::init_producer(None, 60_000);
-        let answer = self.ask(self.any_node(), &request, 2).await?;
-        if answer.error_code == 0 {
-            Ok(answer.producer_id.0)
+        let response = self.ask(self.any_node(), &request, 2).await?;
+        if response.error_code == 0 {
+            Ok(response.producer_id.0)
         } else {
             Err(Broken)
         }
@@ -116,7 +116,7 @@ impl ClusterClient {
     }
 }
 
-struct Unanswered {
+struct InFlight {
     first: Sent,
     count: u32,
     bytes: Bytes,
@@ -129,7 +129,7 @@ struct Writer {
     number: usize,
     partition: usize,
     producer: i64,
-    window: VecDeque<Unanswered>,
+    window: VecDeque<InFlight>,
 }
 
 pub async fn write(client: ClusterClient, history: Shared, number: usize) {
@@ -150,7 +150,7 @@ pub async fn write(client: ClusterClient, history: Shared, number: usize) {
 }
 
 impl Writer {
-    /// Sends what is unanswered again, then more, until the clients are to finish.
+    /// Sends what has no response again, then more, until the clients are to finish.
     async fn pump(&mut self) -> Result<(), Broken> {
         let shard = self.client.shard.clone();
         let leader = self.client.leader_of(self.partition).await?;
@@ -173,10 +173,10 @@ impl Writer {
                 return Ok(());
             }
             let receive = connection.receive::<ProduceRequest>(PRODUCE_VERSION);
-            let answer = shard.timeout(PATIENCE, receive).await.map_err(|_| Broken)?;
-            let answer = answer.map_err(|_| Broken)?;
-            let told = &answer.responses[0].partition_responses[0];
-            self.answered(leader, told.error_code, told.base_offset)?;
+            let response = shard.timeout(PATIENCE, receive).await.map_err(|_| Broken)?;
+            let response = response.map_err(|_| Broken)?;
+            let told = &response.responses[0].partition_responses[0];
+            self.on_response(leader, told.error_code, told.base_offset)?;
             sent -= 1;
             self.client.pace(&self.history, Duration::from_micros(shard.random() % 100_000)).await;
         }
@@ -197,18 +197,18 @@ impl Writer {
             batch.push(self.client.shard.wall_ms(), key, Some(text.as_bytes()), &[]);
         }
         let bytes = batch.build().expect("a batch").bytes;
-        self.window.push_back(Unanswered { first, count, bytes });
+        self.window.push_back(InFlight { first, count, bytes });
     }
 
-    fn answered(&mut self, leader: usize, code: i16, offset: i64) -> Result<(), Broken> {
+    fn on_response(&mut self, leader: usize, code: i16, offset: i64) -> Result<(), Broken> {
         let mut history = self.history.borrow_mut();
         if code == 0 {
-            let answered = self.window.pop_front().ok_or(Broken)?;
-            history.acknowledge(answered.first, answered.count, offset);
+            let acknowledged = self.window.pop_front().ok_or(Broken)?;
+            history.acknowledge(acknowledged.first, acknowledged.count, offset);
             return Ok(());
         }
         if SEQUENCE_ERRORS.contains(&code) {
-            let due = self.window.front().map(|unanswered| unanswered.first);
+            let due = self.window.front().map(|in_flight| in_flight.first);
             history.violate(format!(
                 "DIVERGED: node {leader} refuses {due:?} of partition {} with error {code}",
                 self.partition
@@ -230,8 +230,8 @@ pub async fn read(client: ClusterClient, history: Shared, partitions: usize) {
             *position = 0;
         }
         let asked = fetch_request(TOPIC, partition, *position);
-        let answer = client.ask(node, &asked, 11).await;
-        if let Some(found) = answer.ok().and_then(|mut answer| answer.responses.pop()) {
+        let response = client.ask(node, &asked, 11).await;
+        if let Some(found) = response.ok().and_then(|mut response| response.responses.pop()) {
             let told = &found.partitions[0];
             if told.error_code == OFFSET_OUT_OF_RANGE {
                 history.borrow_mut().violate(format!(
@@ -257,9 +257,9 @@ pub async fn measure(client: ClusterClient, history: Shared, partitions: usize) 
     loop {
         let partition = client.shard.random() as usize % partitions;
         let (node, reached) = (client.any_node(), history.borrow().reached(partition));
-        let answer = client.ask(node, &end_request(TOPIC, partition), 5).await;
-        if let Ok(answer) = answer {
-            let told = &answer.topics[0].partitions[0];
+        let response = client.ask(node, &end_request(TOPIC, partition), 5).await;
+        if let Ok(response) = response {
+            let told = &response.topics[0].partitions[0];
             let end = told.offset;
             if told.error_code == 0 && end < reached {
                 history.borrow_mut().violate(format!(
@@ -271,23 +271,24 @@ pub async fn measure(client: ClusterClient, history: Shared, partitions: usize) 
     }
 }
 
-/// Commits rising offsets. A commit without an answer may still happen after a later one, so another group is
+/// Commits rising offsets. A commit without a response may still happen after a later one, so another group is
 /// used then.
 pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
     let (mut group, mut offset) = (first, 0);
     while !history.borrow().finish {
         let name = format!("group {group}");
         let found = client.ask(client.any_node(), &coordinator_request(&name), 4).await;
-        let found =
-            found.ok().and_then(|answer| usize::try_from(answer.coordinators[0].node_id.0).ok());
+        let found = found
+            .ok()
+            .and_then(|response| usize::try_from(response.coordinators[0].node_id.0).ok());
         let Some(coordinator) = found else {
             client.pace(&history, PAUSE).await;
             continue;
         };
         offset += 1;
         history.borrow_mut().commits(group, offset);
-        let answer = client.ask(coordinator, &commit_request(&name, TOPIC, offset), 7).await;
-        match answer.map(|answer| answer.topics[0].partitions[0].error_code) {
+        let response = client.ask(coordinator, &commit_request(&name, TOPIC, offset), 7).await;
+        match response.map(|response| response.topics[0].partitions[0].error_code) {
             Ok(0) => history.borrow_mut().committed(group, offset),
             Err(Broken) | Ok(REQUEST_TIMED_OUT) => group += 1,
             Ok(code) => {
@@ -299,16 +300,16 @@ pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
     history.borrow_mut().finished += 1;
 }
 
-/// Asks every node for the offsets of the groups; those that do not coordinate a group must not answer.
+/// Asks every node for the offsets of the groups; those that do not coordinate a group must not respond.
 pub async fn watch_offsets(client: ClusterClient, history: Shared, first: usize) {
     let mut group = first;
     loop {
         let node = client.any_node();
         let least = history.borrow().offset_of(group);
         let name = format!("group {group}");
-        let answer = client.ask(node, &committed_request(&name, TOPIC), 7).await;
-        if let Some(answer) = answer.ok().filter(|answer| answer.error_code == 0) {
-            let offset = answer.topics[0].partitions[0].committed_offset;
+        let response = client.ask(node, &committed_request(&name, TOPIC), 7).await;
+        if let Some(response) = response.ok().filter(|response| response.error_code == 0) {
+            let offset = response.topics[0].partitions[0].committed_offset;
             history.borrow_mut().offset_read(node, group, least, offset);
         }
         if history.borrow().offset_of(group + 1) >= 0 {
@@ -328,8 +329,8 @@ pub async fn read_replica(
     let (mut all, mut position) = (Vec::new(), 0);
     while position < end {
         let request = fetch_request(TOPIC, partition, position);
-        let Ok(answer) = client.ask(node, &request, 11).await else { continue };
-        let told = &answer.responses[0].partitions[0];
+        let Ok(response) = client.ask(node, &request, 11).await else { continue };
+        let told = &response.responses[0].partitions[0];
         if told.error_code != 0 || told.records.as_ref().is_none_or(Bytes::is_empty) {
             client.pause().await;
             continue;

@@ -80,8 +80,8 @@ impl Table {
                 let batch = BatchBuilder::new().record(client.shard.wall_ms(), key, value);
                 let request = produce_request(TABLE, 0, batch.build().unwrap().bytes);
                 let code = async || {
-                    let answer = client.call(leader, &request, 9).await;
-                    answer.responses[0].partition_responses[0].error_code
+                    let response = client.call(leader, &request, 9).await;
+                    response.responses[0].partition_responses[0].error_code
                 };
                 while code().await != 0 {
                     client.shard.sleep(Duration::from_millis(100)).await;

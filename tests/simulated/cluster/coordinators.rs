@@ -114,7 +114,7 @@ fn a_new_coordinator_does_not_deny_offsets_that_it_has_not_loaded() {
     });
 }
 
-/// The leader of the groups' partition is to hand over to a node that does not answer. It refuses records for a
+/// The leader of the groups' partition is to hand over to a node that does not respond. It refuses records for a
 /// while, then it leads on, without an election.
 #[test]
 fn groups_outlive_a_transfer_that_fails() {
@@ -142,8 +142,8 @@ fn groups_outlive_a_transfer_that_fails() {
         let mut offset = 1;
         while client.shard.now() < until {
             let commit = commit_request("readers", "spread", offset + 1);
-            let answer = client.ask(home, &commit, 7).await;
-            if answer.is_ok_and(|it| it.topics[0].partitions[0].error_code == 0) {
+            let response = client.ask(home, &commit, 7).await;
+            if response.is_ok_and(|it| it.topics[0].partitions[0].error_code == 0) {
                 offset += 1;
             }
             client.shard.sleep(Duration::from_millis(50)).await;
@@ -205,7 +205,7 @@ struct Told {
     owners: BTreeMap<i32, usize>,
     /// The highest offset of each partition that was acknowledged or shown.
     offsets: [i64; PARTITIONS],
-    /// The node that has answered a heartbeat last.
+    /// The node that has responded to a heartbeat last.
     coordinator: usize,
     /// Members do not leave any more.
     is_calm: bool,
@@ -246,22 +246,22 @@ impl Consumer {
         let request = requests::subscribe("readers", &self.id(), "spread")
             .with_member_epoch(self.epoch)
             .with_topic_partitions(Some(self.owned.clone()));
-        let answer = self.client.ask(node, &request, 1).await?;
-        match answer.error_code {
+        let response = self.client.ask(node, &request, 1).await?;
+        match response.error_code {
             code if RETRIABLE.contains(&code) => return Err(Broken),
             _ if self.epoch < 0 => self.own(0, Vec::new()),
-            // It has missed two answers.
+            // It has missed two responses.
             FENCED_MEMBER_EPOCH => self.own(0, Vec::new()),
             code => {
                 assert_eq!(code, 0, "member {} with epoch {}", self.number, self.epoch);
-                assert!(answer.member_epoch >= self.epoch, "the epoch goes back");
-                let assigned = answer.assignment.expect("a full request").topic_partitions;
+                assert!(response.member_epoch >= self.epoch, "the epoch goes back");
+                let assigned = response.assignment.expect("a full request").topic_partitions;
                 let owned = assigned.into_iter().map(|it| {
                     TopicPartitions::default()
                         .with_topic_id(it.topic_id)
                         .with_partitions(it.partitions)
                 });
-                self.own(answer.member_epoch, owned.collect());
+                self.own(response.member_epoch, owned.collect());
                 self.told.borrow_mut().coordinator = node;
             }
         }
@@ -284,11 +284,11 @@ impl Consumer {
         let mut request = committed_request("readers", "spread");
         let topics = request.topics.iter_mut().flatten();
         topics.for_each(|topic| topic.partition_indexes.clone_from(&owned.partitions));
-        let answer = self.client.ask(node, &request, 7).await?;
-        if RETRIABLE.contains(&answer.error_code) {
+        let response = self.client.ask(node, &request, 7).await?;
+        if RETRIABLE.contains(&response.error_code) {
             return Err(Broken);
         }
-        let next = answer.topics[0].partitions.iter().map(|found| {
+        let next = response.topics[0].partitions.iter().map(|found| {
             let offset = found.committed_offset.max(0);
             self.note(found.partition_index, offset);
             (found.partition_index, offset + 1)
@@ -296,8 +296,9 @@ impl Consumer {
         let request = requests::commit("readers", "spread", next, "")
             .with_member_id(self.id())
             .with_generation_id_or_member_epoch(self.epoch);
-        let answer = self.client.ask(node, &request, 9).await?;
-        for (sent, told) in request.topics[0].partitions.iter().zip(&answer.topics[0].partitions) {
+        let response = self.client.ask(node, &request, 9).await?;
+        for (sent, told) in request.topics[0].partitions.iter().zip(&response.topics[0].partitions)
+        {
             match told.error_code {
                 0 => self.note(sent.partition_index, sent.committed_offset),
                 code => assert!(RETRIABLE.contains(&code) || code == STALE_MEMBER_EPOCH, "{code}"),

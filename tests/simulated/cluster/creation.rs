@@ -49,7 +49,7 @@ fn with_a_slow_disk(seed: u64, slow_by_ms: u64) -> Cluster {
 /// start takes it for a lost one, and its partition stays offline.
 #[test]
 fn a_topic_exists_when_its_replicas_are_durable() {
-    // The others elect the leaders meanwhile, so the answer waits for nothing but this disk.
+    // The others elect the leaders meanwhile, so the response waits for nothing but this disk.
     let cluster = with_a_slow_disk(2, 200);
     cluster.client(|client| async move {
         assert_eq!(client.create(1, "spread", PARTITIONS, 3).await, 0);
@@ -59,7 +59,7 @@ fn a_topic_exists_when_its_replicas_are_durable() {
 
 /// A script that creates a topic and then checks the cluster must not find partitions without a leader.
 #[test]
-fn new_partitions_have_leaders_when_their_creation_is_answered() {
+fn new_partitions_have_leaders_when_their_creation_is_acknowledged() {
     let cluster = with_a_slow_disk(1, 20);
     cluster.client(|client| async move {
         assert_eq!(client.create(2, "spread", PARTITIONS, 3).await, 0);

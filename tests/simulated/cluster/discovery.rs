@@ -105,7 +105,7 @@ fn a_member_whose_raft_port_leaves_its_record_stays_connected() {
     });
 }
 
-/// A record at which nobody answers may belong to a node that wants to found a cluster with others.
+/// A record at which nobody responds may belong to a node that wants to found a cluster with others.
 #[test]
 fn a_record_without_a_node_keeps_the_gate_closed() {
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], discovering);

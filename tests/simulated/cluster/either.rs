@@ -1,4 +1,4 @@
-//! Nodes that are told to join port 7946, which is for gossip unless a Raft port answers there.
+//! Nodes that are told to join port 7946, which is for gossip unless a Raft port responds there.
 
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ fn nodes_that_expect_no_number_found_nothing() {
     assert!(!cluster.serves());
 }
 
-/// A cluster may be behind the address at which nothing answers.
+/// A cluster may be behind the address at which nothing responds.
 #[test]
 fn a_silent_address_keeps_the_gate_closed_and_is_named() {
     let options = |node, _| {

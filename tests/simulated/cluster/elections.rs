@@ -85,16 +85,16 @@ fn a_batch_is_acknowledged_when_all_replicas_have_it_if_the_topic_asks_for_that(
     });
 }
 
-/// A producer that has asked the wrong node learns the right one from the answer.
+/// A producer that has asked the wrong node learns the right one from the response.
 #[test]
 fn a_node_that_does_not_lead_names_the_leader() {
     let cluster = with_records(6, 1);
     cluster.client(|client| async move {
-        let answer = client.write(1, "spread", 1, "for node 2").await;
-        let partition = &answer.responses[0].partition_responses[0];
+        let response = client.write(1, "spread", 1, "for node 2").await;
+        let partition = &response.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, NOT_LEADER);
         assert_eq!(partition.current_leader.leader_id.0, 2);
-        let endpoint = &answer.node_endpoints[0];
+        let endpoint = &response.node_endpoints[0];
         assert_eq!((endpoint.node_id.0, endpoint.host.as_str()), (2, "broker2"));
     });
 }
@@ -245,7 +245,7 @@ fn a_leader_that_is_cut_off_gives_way() {
     });
 }
 
-/// A leader that is cut off has been replaced without knowing it. It must not answer with offsets that are
+/// A leader that is cut off has been replaced without knowing it. It must not respond with offsets that are
 /// older than those that the new coordinator has acknowledged: a consumer would read records again.
 #[test]
 fn committed_offsets_never_go_back() {
@@ -275,7 +275,7 @@ fn committed_offsets_never_go_back() {
     });
 }
 
-/// The other nodes take over from one whose disk does not answer, although it answers them; and from one whose
+/// The other nodes take over from one whose disk does not respond, although it responds to them; and from one whose
 /// process is paused.
 #[test]
 fn a_node_that_hangs_is_replaced_soon() {
@@ -413,8 +413,8 @@ impl ClusterClient {
     /// Reads partition 0 from node 1. It must show what [`write`] has written, and deny no offset.
     async fn read_from_node_1(&self, mut offsets: Range<i64>) {
         while !offsets.is_empty() {
-            let answer = self.call(1, &fetch_request("spread", 0, offsets.start), 11).await;
-            let found = &answer.responses[0].partitions[0];
+            let response = self.call(1, &fetch_request("spread", 0, offsets.start), 11).await;
+            let found = &response.responses[0].partitions[0];
             assert!(matches!(found.error_code, 0 | NOT_LEADER), "error {}", found.error_code);
             assert!(found.high_watermark <= offsets.end, "the end is {}", found.high_watermark);
             for batch in Batches::new(found.records.clone().unwrap_or_default()) {

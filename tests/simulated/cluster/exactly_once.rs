@@ -384,8 +384,8 @@ fn a_restarted_follower_serves_read_committed_without_a_new_entry() {
         let batch = |bytes| BatchBuilder::new().record(now_ms, None, Some(&vec![b'.'; bytes]));
         let mut batches = (4_000..4_096).map(|bytes| batch(bytes).build().unwrap().bytes);
         let block = batches.find(|batch| batch.len() == rt::BLOCK_BYTES).unwrap();
-        let answer = client.call(leader, &produce_request(INPUT, 0, block), 10).await;
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        let response = client.call(leader, &produce_request(INPUT, 0, block), 10).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         client.shard.sleep(Duration::from_secs(1)).await;
         leader % 3 + 1
     });

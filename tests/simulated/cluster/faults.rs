@@ -2,7 +2,7 @@
 //!
 //! A seed decides the faults: nodes are killed, lose their power, are paused, stop in order; all lose their
 //! power at once; links are cut, in one direction, in part, or again and again; disks are slow or full; clocks
-//! jump. Afterwards the cluster is left alone: all clients must get their answers, and [`History`] judges
+//! jump. Afterwards the cluster is left alone: all clients must get their responses, and [`History`] judges
 //! every replica.
 //! `tests/simulate.sh` runs as many seeds as asked.
 
@@ -24,7 +24,7 @@ const WRITERS: usize = 4;
 const DISK_BYTES: u64 = 1 << 30;
 const DELAY_NS: (u64, u64) = (20_000, 200_000);
 const HOUR_MS: u64 = 3_600_000;
-/// Virtual time in which clients must have been answered when nothing fails any more.
+/// Virtual time in which clients must have had their responses when nothing fails any more.
 const SETTLE_LIMIT: Duration = Duration::from_secs(90);
 
 /// A cluster, its clients, and what they were told.

@@ -50,8 +50,8 @@ fn stored(cluster: &Cluster, node: usize) -> String {
     cluster.revive(node);
     cluster.world.run_for(3 * SECOND);
     let request = fetch_request(TOPIC, 0, 0);
-    let answer = cluster.ask(async move |client| client.call(node, &request, 11).await);
-    let mut bytes = answer.responses[0].partitions[0].records.clone().unwrap_or_default();
+    let response = cluster.ask(async move |client| client.call(node, &request, 11).await);
+    let mut bytes = response.responses[0].partitions[0].records.clone().unwrap_or_default();
     let letter = |(offset, batch): (i64, Batch)| {
         assert_eq!((batch.check_crc(), batch.header.base_offset), (Ok(()), offset));
         char::from(batch.bytes[batch.bytes.len() - 2])

@@ -22,9 +22,9 @@ impl ClusterClient {
     }
 
     async fn rebalance(&self, query: &str) -> String {
-        let answer = self.post(1, &format!("/admin/rebalance?{query}")).await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-        answer
+        let response = self.post(1, &format!("/admin/rebalance?{query}")).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        response
     }
 
     async fn until_nothing_moves(&self) {

@@ -121,8 +121,8 @@ fn an_empty_node_waits_while_a_partition_needs_its_predecessor() {
             let health = client.shows(3, "/health", "--accept-loss").await;
             assert!(health.contains("node 1, which has every acknowledged record"), "{health}");
             assert!(client.post(2, REPLACE).await.starts_with("HTTP/1.1 409"));
-            let answer = client.post(2, &format!("{REPLACE}&accept_loss=true")).await;
-            assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+            let response = client.post(2, &format!("{REPLACE}&accept_loss=true")).await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         });
         cluster.client(|client| async move {
             client.whole(&[1, 3], 5).await;
@@ -140,8 +140,8 @@ fn a_partition_that_had_only_the_lost_replica_begins_empty() {
     cluster.client(|client| async move {
         let refusal = client.post(1, REPLACE).await;
         assert!(refusal.contains("partition 0 of topic spread begins empty"), "{refusal}");
-        let answer = client.post(1, &format!("{REPLACE}&accept_loss=true")).await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let response = client.post(1, &format!("{REPLACE}&accept_loss=true")).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         write(&client, 1, 0..1).await;
     });
     cluster.revive(3);
@@ -278,13 +278,13 @@ fn a_node_that_returns_while_it_is_given_up_keeps_its_partitions() {
     let cluster = with_partition(11, 3, &[3], |_| {});
     cluster.stop(3);
     cluster.world.run_for(SECOND);
-    let answered = cluster.begin_client(|client| async move {
-        let answer = client.post(1, &format!("{REPLACE}&accept_loss=true")).await;
-        assert!(answer.contains("node 3 is running"), "{answer}");
+    let responded = cluster.begin_client(|client| async move {
+        let response = client.post(1, &format!("{REPLACE}&accept_loss=true")).await;
+        assert!(response.contains("node 3 is running"), "{response}");
     });
     cluster.world.run_for(SECOND);
     cluster.revive(3);
-    assert!(cluster.world.run_until(|_| answered.get(), 30 * SECOND));
+    assert!(cluster.world.run_until(|_| responded.get(), 30 * SECOND));
     cluster.client(|client| async move { client.whole(&[3], 5).await });
 }
 

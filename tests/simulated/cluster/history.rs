@@ -54,7 +54,7 @@ pub struct Stored {
     pub records: Vec<Sent>,
 }
 
-/// Takes the batches of an answer apart.
+/// Takes the batches of a response apart.
 pub fn stored(mut bytes: Bytes) -> Result<Vec<Stored>, String> {
     let mut found = Vec::new();
     while let Ok(batch) = Batch::split_from(&mut bytes) {
@@ -96,7 +96,7 @@ pub struct History {
     pub clients: usize,
     pub finished: usize,
     pub violation: Option<String>,
-    /// The last answer that made a client try again, for a run that hangs.
+    /// The last response that made a client try again, for a run that hangs.
     pub refused: String,
 }
 
@@ -136,7 +136,7 @@ impl History {
         *reached = (*reached).max(base + i64::from(count));
     }
 
-    /// The end of what clients know of a partition. Each later request for its end must be answered with at
+    /// The end of what clients know of a partition. Each later request for its end must get a response with at
     /// least this offset.
     pub fn reached(&self, partition: usize) -> i64 {
         self.reached[partition]
@@ -179,7 +179,7 @@ impl History {
         self.commits.get(&group).map_or(-1, |(acknowledged, _)| *acknowledged)
     }
 
-    /// A node answered a request that began when [`History::offset_of`] was `least`.
+    /// A node responded to a request that began when [`History::offset_of`] was `least`.
     pub fn offset_read(&mut self, node: usize, group: usize, least: i64, offset: i64) {
         let most = self.commits.get(&group).map_or(-1, |(_, sent)| *sent);
         if offset < least || offset > most {

@@ -48,8 +48,8 @@ fn a_node_leaves_when_the_others_have_everything() {
         let node = 1 + seed as usize % NODES;
         let asked = 1 + (cluster.world.random() as usize) % NODES;
         cluster.client(move |client| async move {
-            let answer = client.remove(asked, node, "drain").await;
-            assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+            let response = client.remove(asked, node, "drain").await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         });
         if seed % 2 == 1 {
             cluster.world.run_for(Duration::from_millis(cluster.world.random() % 2_000));
@@ -106,8 +106,8 @@ fn a_removal_that_cannot_work_is_refused_and_another_one_cancelled() {
         let refused = client.remove(2, 3, "drain").await;
         assert!(refused.contains("there are 2 brokers: add a broker first"), "{refused}");
         assert!(refused.contains("cluster remove 4 --cancel"), "{refused}");
-        let answer = client.remove(2, 4, "cancel").await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let response = client.remove(2, 4, "cancel").await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     });
     cluster.revive(3);
     cluster.world.run_for(Duration::from_secs(10));
@@ -136,8 +136,8 @@ fn the_last_node_can_do_without_those_that_have_left() {
         let last = (1..=nodes).find(|node| !leaving.contains(node)).expect("one stays");
         for node in leaving {
             cluster.client(move |client| async move {
-                let answer = client.remove(last, node, "drain").await;
-                assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+                let response = client.remove(last, node, "drain").await;
+                assert!(response.starts_with("HTTP/1.1 200"), "{response}");
             });
             let reason = cluster.await_refusal_of(node as i32);
             assert!(reason.contains(REMOVED), "{reason}");
@@ -163,8 +163,8 @@ fn a_dead_node_loses_its_vote_before_a_node_that_leaves() {
         cluster.world.run_for(Duration::from_secs(3));
         cluster.client(move |client| async move {
             for node in [leaving, dead] {
-                let answer = client.remove(1, node, "drain").await;
-                assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+                let response = client.remove(1, node, "drain").await;
+                assert!(response.starts_with("HTTP/1.1 200"), "{response}");
             }
             client.shard.sleep(Duration::from_secs(10)).await;
             assert_eq!(client.create(1, "new", 1, 1).await, 0);

@@ -28,9 +28,9 @@ async fn probe(client: ClusterClient, node: usize, partition: usize, gaps: Gaps)
     loop {
         let batch = BatchBuilder::new().record(0, None, Some(b"probe")).build().expect("a batch");
         let request = produce_request(TOPIC, partition, batch.bytes);
-        let answer = client.ask(node, &request, 9).await;
+        let response = client.ask(node, &request, 9).await;
         let is_taken =
-            answer.is_ok_and(|it| it.responses[0].partition_responses[0].error_code == 0);
+            response.is_ok_and(|it| it.responses[0].partition_responses[0].error_code == 0);
         if is_taken {
             let now = client.shard.now();
             let (last, longest) = &mut gaps.borrow_mut()[partition];

@@ -73,8 +73,8 @@ pub async fn run(client: ClusterClient, history: Shared, owners: SharedOwners) {
 pub async fn found(client: &ClusterClient) {
     loop {
         let node = client.coordinator(1, GROUP).await;
-        let answer = client.call(node, &commit_request(GROUP, TOPIC, 0), 7).await;
-        if answer.topics[0].partitions[0].error_code == 0 {
+        let response = client.call(node, &commit_request(GROUP, TOPIC, 0), 7).await;
+        if response.topics[0].partitions[0].error_code == 0 {
             return;
         }
         client.shard.sleep(Duration::from_millis(20)).await;
@@ -97,10 +97,10 @@ impl Member {
                 .with_generation_id_or_member_epoch(generation)
                 .with_member_id(self.id.clone());
             let newest = self.owners.borrow().newest();
-            let answer = self.client.ask(node, &request, 7).await?;
+            let response = self.client.ask(node, &request, 7).await?;
             self.granted(
                 "a commit",
-                answer.topics[0].partitions[0].error_code,
+                response.topics[0].partitions[0].error_code,
                 generation,
                 newest,
             )?;

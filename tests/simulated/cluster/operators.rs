@@ -31,25 +31,25 @@ impl ClusterClient {
         client::Session::open(self.shard.clone(), address, Default::default()).await.unwrap()
     }
 
-    /// The whole answer to an HTTP request.
+    /// The whole response to an HTTP request.
     pub async fn request(&self, node: usize, method: &str, path: &str) -> String {
         let address = SocketAddr::new(self.addresses[node - 1], PORT);
         let stream = self.shard.connect(address).await.expect("a connection");
         let head =
             format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         stream.write_all(&mut vec![Bytes::from(head)]).await.expect("a request");
-        let mut answer = BytesMut::new();
-        while stream.read_into(&mut answer).await.expect("an answer") > 0 {}
-        String::from_utf8_lossy(&answer).into_owned()
+        let mut response = BytesMut::new();
+        while stream.read_into(&mut response).await.expect("an answer") > 0 {}
+        String::from_utf8_lossy(&response).into_owned()
     }
 
-    /// Waits until the answer to a GET contains a text, also if the node does not listen yet.
+    /// Waits until the response to a GET contains a text, also if the node does not listen yet.
     pub async fn shows(&self, node: usize, path: &str, text: &str) -> String {
         loop {
             if self.shard.connect(SocketAddr::new(self.addresses[node - 1], PORT)).await.is_ok() {
-                let answer = self.request(node, "GET", path).await;
-                if answer.contains(text) {
-                    return answer;
+                let response = self.request(node, "GET", path).await;
+                if response.contains(text) {
+                    return response;
                 }
             }
             self.shard.sleep(4 * PAUSE).await;
@@ -72,10 +72,10 @@ fn an_operator_moves_leaders_and_they_stay() {
         let cluster = with_records(seed, 1);
         let (drained, asked) = (1 + seed as usize % 3, 1 + (seed as usize + 1) % 3);
         cluster.client(move |client| async move {
-            let answer = client.post(drained, "/admin/transfer-leader").await;
-            assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+            let response = client.post(drained, "/admin/transfer-leader").await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{response}");
             // The node that was asked shows it at once.
-            assert!(!client.leaders(drained, "spread").await.contains(&drained), "{answer}");
+            assert!(!client.leaders(drained, "spread").await.contains(&drained), "{response}");
             client.shard.sleep(Duration::from_secs(12)).await;
             assert!(!client.leaders(asked, "spread").await.contains(&drained));
             write(&client, asked, 1..2).await;
@@ -86,8 +86,8 @@ fn an_operator_moves_leaders_and_they_stay() {
             let path = format!("/admin/transfer-leader?topic=spread&partition=0&to={}", 3);
             assert!(client.post(asked, &path).await.starts_with("HTTP/1.1 200"));
             assert_eq!(client.leaders(asked, "spread").await, [3, 2, 3]);
-            let answer = client.post(drained, "/admin/rebalance").await;
-            assert!(answer.contains(r#""moved":[{"from":3"#), "{answer}");
+            let response = client.post(drained, "/admin/rebalance").await;
+            assert!(response.contains(r#""moved":[{"from":3"#), "{response}");
             assert_eq!(client.leaders(drained, "spread").await, [1, 2, 3]);
             write(&client, asked, 2..3).await;
         });
@@ -106,8 +106,8 @@ fn an_unclean_election_is_refused_without_a_majority_of_the_nodes() {
         assert_eq!(codes, [ELIGIBLE_LEADERS_NOT_AVAILABLE; 3]);
         let codes = client.elect(1, PREFERRED).await;
         assert_eq!(codes, [PREFERRED_LEADER_NOT_AVAILABLE; 2]);
-        let answer = client.post(1, "/admin/transfer-leader").await;
-        assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("no other replica"));
+        let response = client.post(1, "/admin/transfer-leader").await;
+        assert!(response.starts_with("HTTP/1.1 503") && response.contains("no other replica"));
     });
 }
 
@@ -230,7 +230,7 @@ fn a_node_that_reads_its_log_says_so() {
     cluster.await_start_of(2, 2);
 }
 
-/// A node that waits for the others answers health requests, and says what it waits for.
+/// A node that waits for the others responds to health requests, and says what it waits for.
 #[test]
 fn a_node_that_waits_for_its_cluster_says_so() {
     let late = Duration::from_secs(15);

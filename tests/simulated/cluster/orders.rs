@@ -41,8 +41,8 @@ fn listed_nodes_found_a_cluster_when_they_are_told_to() {
         cluster.client(move |client| async move {
             let status = client.request(asked, "GET", "/cluster/status").await;
             assert!(status.contains("waits for `chronik-server cluster init`: 3 of 3"), "{status}");
-            let answer = client.order(asked, "/cluster/init").await;
-            assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+            let response = client.order(asked, "/cluster/init").await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         });
         if seed % 2 == 1 {
             cluster.world.run_for(Duration::from_millis(cluster.world.random() % 30));
@@ -79,15 +79,15 @@ fn nodes_join_when_they_are_told_to() {
     cluster.world.run_for(Duration::from_secs(5));
     assert!(!cluster.serves());
     cluster.client(|client| async move {
-        let answer = client.order(1, "/cluster/init").await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let response = client.order(1, "/cluster/init").await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     });
     cluster.await_start_of(1, 1);
     cluster.client(|client| async move {
-        let answer = client.order(2, "/cluster/join?address=broker1").await;
-        assert!(answer.contains("this node joins the cluster of broker1:9093"), "{answer}");
-        let answer = client.order(1, "/cluster/join?address=broker3:9093").await;
-        assert!(answer.contains("node 3 joins this cluster"), "{answer}");
+        let response = client.order(2, "/cluster/join?address=broker1").await;
+        assert!(response.contains("this node joins the cluster of broker1:9093"), "{response}");
+        let response = client.order(1, "/cluster/join?address=broker3:9093").await;
+        assert!(response.contains("node 3 joins this cluster"), "{response}");
     });
     cluster.await_starts(1);
     cluster.id();

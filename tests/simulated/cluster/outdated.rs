@@ -58,10 +58,10 @@ fn codes_of_replaced_leader(
             assert_eq!(client.produce_batch(leader, "spread", 0, batch).await, (0, offset));
         }
     });
-    let answers = Rc::new(RefCell::new(Vec::new()));
+    let responses = Rc::new(RefCell::new(Vec::new()));
     let mut asked = Vec::new();
     for question in 0..4 {
-        let answers = answers.clone();
+        let responses = responses.clone();
         asked.push(cluster.begin_client(move |client| async move {
             let code = match question {
                 0 => client.offset_at(OLD, 0, LATER).await.0,
@@ -70,7 +70,7 @@ fn codes_of_replaced_leader(
                 2 => client.fetch(OLD, "spread", 0, 4, 8).await.code,
                 _ => client.offset_at(OLD, 0, -1).await.0,
             };
-            answers.borrow_mut().push((question, code));
+            responses.borrow_mut().push((question, code));
         }));
     }
     cluster.world.run_for(Duration::from_millis(100));
@@ -78,5 +78,5 @@ fn codes_of_replaced_leader(
     cluster.world.resume(cluster.node(OLD));
     let all = |_: &rt::sim::World| asked.iter().all(|flag: &Rc<Cell<bool>>| flag.get());
     assert!(cluster.world.run_until(all, Duration::from_secs(30)), "it does not answer");
-    answers.take()
+    responses.take()
 }

@@ -33,8 +33,8 @@ fn a_node_that_has_missed_a_snapshot_gets_it_from_a_leader_that_has_joined() {
     cluster.world.run_for(SECOND);
     cluster.crash(3, CrashKind::Kill);
     cluster.client(|client| async move {
-        let answer = client.post(1, "/admin/transfer-leader?topic=__meta&to=2").await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let response = client.post(1, "/admin/transfer-leader?topic=__meta&to=2").await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         client.configure(2, "spread", 20).await;
     });
     cluster.revive(3);

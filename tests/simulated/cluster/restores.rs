@@ -34,9 +34,9 @@ fn a_node_with_another_history_is_fenced_or_ends() {
             restart(&cluster, &[1, 2, 3]);
         } else {
             cluster.client(|client| async move {
-                let answer =
+                let response =
                     client.post(1, "/admin/transfer-leader?topic=spread&from=1&to=2").await;
-                assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+                assert!(response.starts_with("HTTP/1.1 200"), "{response}");
             });
         }
         cluster.client(move |client| async move { write(&client, 1, 3..3 + lost).await });

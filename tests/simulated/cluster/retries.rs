@@ -75,8 +75,8 @@ impl Connection {
     }
 }
 
-fn code_of(answer: ProduceResponse) -> i16 {
-    answer.responses[0].partition_responses[0].error_code
+fn code_of(response: ProduceResponse) -> i16 {
+    response.responses[0].partition_responses[0].error_code
 }
 
 impl ClusterClient {
@@ -133,7 +133,7 @@ fn retries_come_first_after_an_election() {
     });
 }
 
-/// Clients give up a batch when its retries are used up, and need Kafka's answer to the next one.
+/// Clients give up a batch when its retries are used up, and need Kafka's response to the next one.
 #[test]
 fn a_producer_that_gives_up_a_batch_is_refused_only_once() {
     with_a_new_leader().client(|client| async move {
@@ -310,17 +310,17 @@ fn retries_come_first_after_a_silent_transaction_coordinator() {
         let mut next = || producer.produce_request(TOPIC, &[("key".to_owned(), None)]);
         [next(), next()]
     });
-    let assert_answer = |batch: usize, code: i16| {
+    let assert_response = |batch: usize, code: i16| {
         let request = batches[batch].clone();
         cluster.client(move |client| async move {
             assert_eq!(code_of(client.call(1, &request, 12).await), code)
         });
     };
     cluster.isolate(1);
-    assert_answer(0, NOT_ENOUGH_REPLICAS);
+    assert_response(0, NOT_ENOUGH_REPLICAS);
     cluster.world.heal_all();
     cluster.world.run_for(Duration::from_secs(10));
     for (batch, code) in [(1, NOT_ENOUGH_REPLICAS), (0, 0), (1, 0)] {
-        assert_answer(batch, code);
+        assert_response(batch, code);
     }
 }

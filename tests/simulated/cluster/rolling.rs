@@ -38,8 +38,8 @@ async fn probe(client: ClusterClient, gaps: Gaps) {
             let mut next = Some(asked);
             for _ in 0..2 {
                 let Some(node) = next.take() else { break };
-                let Ok(answer) = client.ask(node, &request, 10).await else { break };
-                let told = &answer.responses[0].partition_responses[0];
+                let Ok(response) = client.ask(node, &request, 10).await else { break };
+                let told = &response.responses[0].partition_responses[0];
                 if told.error_code == 0 {
                     let now = client.shard.now();
                     let (last, longest) = &mut gaps.borrow_mut()[partition];

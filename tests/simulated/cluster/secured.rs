@@ -70,12 +70,12 @@ fn a_node_without_the_listener_is_left_out_and_its_partitions_have_no_leader() {
         let mut other = Client::connect(&client.shard, address, "test").await.unwrap();
         for (version, code) in [(5, 5), (6, 72)] {
             let all = MetadataRequest::default().with_topics(None);
-            let answer = other.call(&all, version).await.unwrap();
-            let brokers = answer.brokers.iter().map(|it| (it.node_id.0, it.port as u16));
+            let response = other.call(&all, version).await.unwrap();
+            let brokers = response.brokers.iter().map(|it| (it.node_id.0, it.port as u16));
             assert_eq!(Vec::from_iter(brokers), [(1, OTHER_PORT), (2, OTHER_PORT)]);
-            let codes = answer.topics[0].partitions.iter().map(|it| it.error_code);
+            let codes = response.topics[0].partitions.iter().map(|it| it.error_code);
             let expected = leaders.iter().map(|leader| if *leader == 3 { code } else { 0 });
-            assert!(leaders.contains(&3) && codes.eq(expected), "{answer:?}");
+            assert!(leaders.contains(&3) && codes.eq(expected), "{response:?}");
         }
     });
 }

@@ -18,7 +18,7 @@ const SEEDS: u64 = 2;
 const SEEDS_BROKEN: u64 = 400;
 /// So long a value is staged: it goes to the segment at once, and the log points to it.
 const LONG: usize = 12_000;
-/// What a fetch from a replica that cannot be opened is answered.
+/// The response to a fetch from a replica that cannot be opened.
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// Runs a seed, with a deliberate fault or without.

@@ -1,7 +1,7 @@
 //! A transactional producer and a read_committed consumer that speak the protocol.
 //!
-//! They ask one node after the other until one gives an answer that clients do not retry. So a request
-//! whose answer is late or lost arrives several times. A producer has several batches in flight,
+//! They ask one node after the other until one gives a response that clients do not retry. So a request
+//! whose response is late or lost arrives several times. A producer has several batches in flight,
 //! and can send copies of its requests on other connections, at once or seconds later.
 
 use std::cell::Cell;
@@ -36,7 +36,7 @@ const COPIED_ONE_IN: u64 = 12;
 /// A key, and a value unless it is a tombstone.
 pub type Record = (String, Option<String>);
 
-/// Finds the error code in the answer to a request.
+/// Finds the error code in the response to a request.
 type Code<R> = fn(&<R as Request>::Response) -> i16;
 
 /// What one Fetch shows of a partition.
@@ -74,30 +74,31 @@ impl ClusterClient {
         self.attempt_all(node, &[request], version, &Cell::new(0)).await.pop()
     }
 
-    /// Sends all requests on a new connection, and returns the answers that come in time.
-    /// `unanswered` counts the requests that may still take effect.
+    /// Sends all requests on a new connection, and returns the responses that come in time.
+    /// `in_flight` counts the requests that may still take effect.
     async fn attempt_all<R: Request>(
         &self,
         node: usize,
         requests: &[R],
         version: i16,
-        unanswered: &Cell<usize>,
+        in_flight: &Cell<usize>,
     ) -> Vec<R::Response> {
-        let (address, mut answers) = (SocketAddr::new(self.addresses[node - 1], PORT), Vec::new());
+        let (address, mut responses) =
+            (SocketAddr::new(self.addresses[node - 1], PORT), Vec::new());
         let calls = async {
             let mut client = Client::connect(&self.shard, address, "test").await.ok()?;
             for request in requests {
-                unanswered.set(unanswered.get() + 1);
+                in_flight.set(in_flight.get() + 1);
                 client.send(request, version).await.ok()?;
             }
             for _ in requests {
-                answers.push(client.receive::<R>(version).await.ok()?);
-                unanswered.set(unanswered.get() - 1);
+                responses.push(client.receive::<R>(version).await.ok()?);
+                in_flight.set(in_flight.get() - 1);
             }
             Some(())
         };
         let _ = self.shard.timeout(PATIENCE, calls).await;
-        answers
+        responses
     }
 
     async fn insist<R: Request>(
@@ -109,20 +110,20 @@ impl ClusterClient {
         self.insist_on_all(&[request], version, code, &Cell::new(0)).await
     }
 
-    /// Sends the requests again from the first one that has failed. Returns the last answer.
+    /// Sends the requests again from the first one that has failed. Returns the last response.
     async fn insist_on_all<R: Request>(
         &self,
         mut requests: &[R],
         version: i16,
         code: Code<R>,
-        unanswered: &Cell<usize>,
+        in_flight: &Cell<usize>,
     ) -> Result<R::Response, i16> {
         let (first, nodes) = (self.any_node(), self.addresses.len());
         loop {
             for node in (first..first + nodes).map(|node| 1 + node % nodes) {
-                for answer in self.attempt_all(node, requests, version, unanswered).await {
-                    match code(&answer) {
-                        0 if requests.len() == 1 => return Ok(answer),
+                for response in self.attempt_all(node, requests, version, in_flight).await {
+                    match code(&response) {
+                        0 if requests.len() == 1 => return Ok(response),
                         0 => requests = &requests[1..],
                         code if RETRIABLE.contains(&code) => break,
                         code => return Err(code),
@@ -148,7 +149,7 @@ impl ClusterClient {
     pub async fn transaction_coordinator(&self, id: &str) -> usize {
         self.coordinator(1, id).await;
         let request = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(1);
-        self.insist(request, 2, |answer| answer.error_code).await.unwrap().node_id.0 as usize
+        self.insist(request, 2, |response| response.error_code).await.unwrap().node_id.0 as usize
     }
 
     /// The offset of a group once no transaction may replace it; 0 if there is none.
@@ -156,15 +157,15 @@ impl ClusterClient {
         let code = |it: &OffsetFetchResponse| {
             it.topics.first().map_or(it.error_code, |it| it.partitions[0].error_code)
         };
-        let answer =
+        let response =
             self.insist(committed_request(group, INPUT).with_require_stable(true), 7, code).await;
-        answer.unwrap().topics[0].partitions[0].committed_offset.max(0)
+        response.unwrap().topics[0].partitions[0].committed_offset.max(0)
     }
 
     /// The last stable offset by ListOffsets; none unless this node leads the partition.
     pub async fn stable_end(&self, node: usize, topic: &str, partition: usize) -> Option<i64> {
-        let answer = self.attempt(node, end_request(topic, partition).with_isolation_level(1), 5);
-        let found = answer.await?.topics.remove(0).partitions.remove(0);
+        let response = self.attempt(node, end_request(topic, partition).with_isolation_level(1), 5);
+        let found = response.await?.topics.remove(0).partitions.remove(0);
         (found.error_code == 0).then_some(found.offset)
     }
 
@@ -181,8 +182,8 @@ impl ClusterClient {
         max_bytes: i32,
     ) -> Option<Committed> {
         let request = fetch_request(topic, 0, from).with_max_bytes(max_bytes);
-        let answer = self.attempt(node, request.with_isolation_level(1), 11).await?;
-        let found = answer.responses.first()?.partitions.iter().find(|it| it.error_code == 0)?;
+        let response = self.attempt(node, request.with_isolation_level(1), 11).await?;
+        let found = response.responses.first()?.partitions.iter().find(|it| it.error_code == 0)?;
         let (mut listed, mut aborted) =
             (found.aborted_transactions.iter().flatten().peekable(), BTreeSet::new());
         let mut read = Committed {
@@ -266,8 +267,9 @@ impl Producer {
         let request = requests::init_producer(Some(&self.name), self.timeout.as_millis() as i32)
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch);
-        let answer = self.call(&[request], 5, |answer| answer.error_code, &Cell::new(0)).await?;
-        self.begin_epoch(answer.producer_id, answer.producer_epoch);
+        let response =
+            self.call(&[request], 5, |response| response.error_code, &Cell::new(0)).await?;
+        self.begin_epoch(response.producer_id, response.producer_epoch);
         Ok(())
     }
 
@@ -304,7 +306,7 @@ impl Producer {
                 .with_producer_id(self.id)
                 .with_producer_epoch(self.epoch)
                 .with_group_id(text(group));
-            self.call(&[request], 3, |answer| answer.error_code, &Cell::new(0)).await?;
+            self.call(&[request], 3, |response| response.error_code, &Cell::new(0)).await?;
         }
         let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
         let request = TxnOffsetCommitRequest::default()
@@ -322,9 +324,9 @@ impl Producer {
     pub async fn end(&mut self, commits: bool) -> Result<(), i16> {
         let request = requests::end_transaction((&self.name, self.id, self.epoch), commits);
         let version = 4 + i16::from(self.bumps);
-        let answer = self.call(&[request], version, |it| it.error_code, &self.strays).await?;
+        let response = self.call(&[request], version, |it| it.error_code, &self.strays).await?;
         if self.bumps {
-            self.begin_epoch(answer.producer_id, answer.producer_epoch);
+            self.begin_epoch(response.producer_id, response.producer_epoch);
         }
         Ok(())
     }
@@ -363,14 +365,14 @@ impl Producer {
         requests: &[R],
         version: i16,
         code: Code<R>,
-        unanswered: &Cell<usize>,
+        in_flight: &Cell<usize>,
     ) -> Result<R::Response, i16> {
         for request in requests.iter().filter(|_| self.copies && self.client.one_in(COPIED_ONE_IN))
         {
-            unanswered.set(unanswered.get() + 1);
+            in_flight.set(in_flight.get() + 1);
             self.client.send_late(request.clone(), version);
         }
-        self.client.insist_on_all(requests, version, code, unanswered).await
+        self.client.insist_on_all(requests, version, code, in_flight).await
     }
 
     fn begin_epoch(&mut self, id: ProducerId, epoch: i16) {

@@ -12,7 +12,7 @@ pub struct Partition {
     pub sent: u32,
     /// Records that were acknowledged: values below.
     pub acknowledged: u32,
-    /// Log start that DeleteRecords was answered with, and the largest that was asked for.
+    /// Log start that DeleteRecords has returned, and the largest that was asked for.
     pub start: i64,
     pub start_asked: i64,
     /// The producer of most records, and its next sequence.
@@ -20,7 +20,7 @@ pub struct Partition {
     pub next_sequence: u32,
 }
 
-/// How far a topic's life got. In flight: asked for and not answered.
+/// How far a topic's life got. In flight: requested, without a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Life {
     Creating,

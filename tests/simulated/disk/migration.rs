@@ -191,9 +191,9 @@ async fn lacking(shard: &Shard, port: u16, batches: &[(String, i32, i64, u32)]) 
         // The log start may lie within the first batch.
         for within in [*offset, *offset + 1] {
             let request = requests::fetch(topic, *partition, within, 8 << 20);
-            let mut answer = client.call(&request, 12).await.unwrap();
+            let mut response = client.call(&request, 12).await.unwrap();
             let records =
-                answer.responses.remove(0).partitions.remove(0).records.unwrap_or_default();
+                response.responses.remove(0).partitions.remove(0).records.unwrap_or_default();
             let read = Batches::new(records.clone()).map_while(Result::ok);
             found.extend(
                 read.map(|it| {

@@ -3,7 +3,7 @@
 //!
 //! Three outcomes are right: it is there, whole and unchanged; the broker refuses it with an error;
 //! the broker refuses to start. A record that is gone without an error, another one in its place,
-//! a panic, an answer that does not come are wrong.
+//! a panic, a response that does not come are wrong.
 
 use std::net::SocketAddr;
 use std::panic::{catch_unwind, AssertUnwindSafe};
@@ -23,7 +23,7 @@ use crate::disk::said;
 use crate::disk::wire;
 use crate::job::Job;
 
-/// Virtual time in which a node is up and has answered everything, or has refused to start.
+/// Virtual time in which a node is up and has responded to everything, or has refused to start.
 const LIMIT: Duration = Duration::from_secs(120);
 /// Virtual time in which a recovery is over, and its first upkeep done.
 const RECOVERY: Duration = Duration::from_secs(1);
@@ -272,21 +272,21 @@ async fn times(
 }
 
 async fn offsets(client: &mut Connection, known: &Known) -> Result<Fate, Broken> {
-    let mut answer = (0, -1);
+    let mut response = (0, -1);
     if known.commit_sent == 0 {
         // Perhaps there is no topic of offsets yet.
         return Ok(Fate::Whole);
     }
     for _ in 0..50 {
-        answer = client.committed(wire::GROUP, TOPIC, 0).await?;
-        match answer.0 {
+        response = client.committed(wire::GROUP, TOPIC, 0).await?;
+        match response.0 {
             // Loading, not available, not here: to be asked again.
             14..=16 => client.shard.sleep(Duration::from_millis(40)).await,
             _ => break,
         }
     }
     let (committed, sent) = (known.committed, known.commit_sent);
-    match answer {
+    match response {
         (0, -1) if committed == 0 => Ok(Fate::Whole),
         (0, offset) if offset >= committed.max(1) && offset <= sent => Ok(Fate::Whole),
         (0, offset) => wrong(format!("offset {offset}, acknowledged {committed}, sent {sent}")),

@@ -12,7 +12,7 @@ use crate::connection::{first, Broken, Connection, Reply, Settings};
 
 pub const GROUP: &str = "readers";
 const TIMEOUT_MS: i32 = 30_000;
-/// Virtual time in which a broker without faults must have answered.
+/// Virtual time in which a broker without faults must have responded.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub async fn connect(shard: &Shard, address: SocketAddr) -> Connection {
@@ -33,8 +33,8 @@ impl Connection {
 
     /// All topics, by name.
     pub async fn topics(&mut self) -> Reply<Vec<String>> {
-        let answer = self.call(&MetadataRequest::default().with_topics(None), 9).await?;
-        let names = answer.topics.iter().filter_map(|topic| topic.name.clone());
+        let response = self.call(&MetadataRequest::default().with_topics(None), 9).await?;
+        let names = response.topics.iter().filter_map(|topic| topic.name.clone());
         Ok(names.map(|name| name.0.to_string()).collect())
     }
 
@@ -44,19 +44,19 @@ impl Connection {
         self.produced().await
     }
 
-    /// The next answer to a pipelined Produce: code and base offset.
+    /// The next response to a pipelined Produce: code and base offset.
     pub async fn produced(&mut self) -> Reply<(i16, i64)> {
-        let answer = self.receive().await?;
-        let partition = first(&first(&answer.responses)?.partition_responses)?;
+        let response = self.receive().await?;
+        let partition = first(&first(&response.responses)?.partition_responses)?;
         Ok((partition.error_code, partition.base_offset))
     }
 
     /// Code, high watermark and records.
     pub async fn fetch(&mut self, topic: &str, number: i32, at: i64) -> Reply<(i16, i64, Bytes)> {
         let request = requests::fetch(topic, number, at, 256 << 10);
-        let answer = self.call(&request.with_min_bytes(1).with_max_bytes(1 << 20), 12).await?;
-        let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
-        let partition = partition.ok_or(Broken(format!("fetch: {}", answer.error_code)))?;
+        let response = self.call(&request.with_min_bytes(1).with_max_bytes(1 << 20), 12).await?;
+        let partition = response.responses.first().and_then(|topic| topic.partitions.first());
+        let partition = partition.ok_or(Broken(format!("fetch: {}", response.error_code)))?;
         let records = partition.records.clone().unwrap_or_default();
         Ok((partition.error_code, partition.high_watermark, records))
     }

@@ -58,8 +58,8 @@ fn batch(producer: i64, sequence: i32, bytes: usize) -> Bytes {
     builder.record(1_000, None, Some(&value)).build().expect("a batch").bytes
 }
 
-/// The next answer: code and offset.
-async fn answer(client: &mut Client) -> (i16, i64) {
+/// The next response: code and offset.
+async fn read_response(client: &mut Client) -> (i16, i64) {
     requests::produced(&client.receive::<ProduceRequest>(PRODUCE_VERSION).await.expect("an answer"))
 }
 
@@ -83,7 +83,7 @@ fn what_comes_too_fast_waits_for_its_turn() {
                         client.send(&request, PRODUCE_VERSION).await.expect("sent");
                         sent += 1;
                     }
-                    let (error, offset) = answer(client).await;
+                    let (error, offset) = read_response(client).await;
                     assert_eq!(error, 0, "producer {producer}, sequence {told}");
                     assert!(offset > last, "offset {offset} after {last}");
                     last = offset;
@@ -112,7 +112,7 @@ fn producers_of_a_hot_partition_wait_on_a_node_with_many_shards() {
                 client.send(&produce_request(0, 60_000, records), PRODUCE_VERSION).await.unwrap();
             }
             for _ in 0..20 {
-                assert_eq!(answer(client).await.0, 0);
+                assert_eq!(read_response(client).await.0, 0);
             }
         })
     });
@@ -134,7 +134,7 @@ fn who_waits_in_vain_is_told_in_time_and_taken_later() {
             let began = shard.now();
             let request = produce_request(0, TIMEOUT_MS, batch(9, next, 32_000));
             client.send(&request, PRODUCE_VERSION).await.expect("sent");
-            let (error, offset) = answer(client).await;
+            let (error, offset) = read_response(client).await;
             match error {
                 0 => {
                     assert_eq!(offset, i64::from(next));
@@ -213,7 +213,7 @@ fn pour(world: &World, address: SocketAddr, batches: Vec<(i32, usize)>) {
                 let records = batch(-1, -1, bytes);
                 let request = produce_request(partition, TIMEOUT_MS, records);
                 client.send(&request, PRODUCE_VERSION).await.expect("sent");
-                match answer(client).await {
+                match read_response(client).await {
                     (0, _) => break,
                     told => assert_eq!(told.0, 19, "NOT_ENOUGH_REPLICAS"),
                 }

@@ -53,8 +53,8 @@ async fn commit(shard: &Shard, client: &mut Client, offset: i64, metadata: usize
     let request = requests::commit(GROUP, TOPIC, [(0, offset)], &"m".repeat(metadata));
     loop {
         client.call(&find, 3).await.expect("an answer");
-        let answer = client.call(&request, 8).await.expect("an answer");
-        if answer.topics[0].partitions[0].error_code == 0 {
+        let response = client.call(&request, 8).await.expect("an answer");
+        if response.topics[0].partitions[0].error_code == 0 {
             return;
         }
         shard.sleep(Duration::from_millis(20)).await;
@@ -65,9 +65,9 @@ async fn commit(shard: &Shard, client: &mut Client, offset: i64, metadata: usize
 async fn committed(shard: &Shard, client: &mut Client) -> i64 {
     let request = requests::offset_fetch(GROUP, TOPIC, 0, 6);
     loop {
-        let answer = client.call(&request, 6).await.expect("an answer");
-        if answer.error_code == 0 {
-            return answer.topics[0].partitions[0].committed_offset;
+        let response = client.call(&request, 6).await.expect("an answer");
+        if response.error_code == 0 {
+            return response.topics[0].partitions[0].committed_offset;
         }
         shard.sleep(Duration::from_millis(20)).await;
     }
@@ -79,7 +79,7 @@ async fn delete(client: &mut Client) -> i16 {
     client.call(&request, 5).await.expect("an answer").responses[0].error_code
 }
 
-/// The power goes at each boundary of a write between the request for a deletion and its answer, and
+/// The power goes at each boundary of a write between the request for a deletion and its response, and
 /// for a while after it. Then there is another topic of that name, and its group begins anew.
 #[test]
 fn a_group_begins_anew_wherever_the_deletion_of_its_topic_was_cut_off() {
@@ -144,8 +144,9 @@ fn a_topic_is_deleted_while_the_groups_cannot_be_read() {
     // It is the damage that this is about.
     let request =
         OffsetFetchRequest::default().with_group_id(requests::text(GROUP)).with_topics(None);
-    let answer = run_client(&world, address, async move |_, client| client.call(&request, 6).await);
-    assert_eq!(answer.expect("an answer").error_code, 14, "COORDINATOR_LOAD_IN_PROGRESS");
+    let response =
+        run_client(&world, address, async move |_, client| client.call(&request, 6).await);
+    assert_eq!(response.expect("an answer").error_code, 14, "COORDINATOR_LOAD_IN_PROGRESS");
 }
 
 /// Nothing leaves the log while the disk is full, so it takes no data, of groups neither. The deletion of

@@ -55,15 +55,15 @@ impl Stage {
     /// Code and offset of a batch with one record, told to partition 0.
     fn produce(&self, producer: i64, sequence: i32, timestamp_ms: i64) -> (i16, i64) {
         let batch = batch(producer, sequence, timestamp_ms);
-        let answer = self.talk(async move |_, client| talk::produce(client, batch).await);
-        (answer.error_code, answer.base_offset)
+        let response = self.talk(async move |_, client| talk::produce(client, batch).await);
+        (response.error_code, response.base_offset)
     }
 
     /// Sets it for all brokers while they run.
     fn expire_after(&self, time: &'static str) {
         let request = requests::set_config(ALL_BROKERS, "producer.id.expiration.ms", time);
-        let answer = self.talk(async move |_, client| client.call(&request, 0).await);
-        assert_eq!(answer.expect("an answer").responses[0].error_code, 0);
+        let response = self.talk(async move |_, client| client.call(&request, 0).await);
+        assert_eq!(response.expect("an answer").responses[0].error_code, 0);
     }
 }
 
@@ -113,7 +113,7 @@ fn a_producer_expires_by_the_leaders_time_only() {
 }
 
 /// A host that comes up with a wrong time, or a long time without a broker: producers that wait for
-/// an answer get it first.
+/// a response get it first.
 #[test]
 fn after_a_long_time_without_a_leader_a_retry_comes_first() {
     let stage = Stage::new();
@@ -153,12 +153,12 @@ fn many_producers_stop_nothing() {
             client.send(&request, PRODUCE_VERSION).await.expect("sent");
             in_flight += 1;
             if in_flight == IN_FLIGHT {
-                answered(client).await;
+                await_response(client).await;
                 in_flight -= 1;
             }
         }
         for _ in 0..in_flight {
-            answered(client).await;
+            await_response(client).await;
         }
     });
     for kind in [CrashKind::PowerCut, CrashKind::Kill] {
@@ -172,7 +172,7 @@ fn many_producers_stop_nothing() {
     }
 }
 
-async fn answered(client: &mut Client) {
-    let answer = client.receive::<ProduceRequest>(PRODUCE_VERSION).await.expect("an answer");
-    assert_eq!(told(answer).error_code, 0);
+async fn await_response(client: &mut Client) {
+    let response = client.receive::<ProduceRequest>(PRODUCE_VERSION).await.expect("an answer");
+    assert_eq!(told(response).error_code, 0);
 }

@@ -61,10 +61,10 @@ fn values(mut records: Bytes) -> Vec<(i64, String)> {
 }
 
 fn world(seed: u64, shards: u16) -> (World, rt::sim::NodeId, SocketAddr) {
-    world_that_answers(seed, shards, Acknowledge::Durable)
+    world_that_responds(seed, shards, Acknowledge::Durable)
 }
 
-fn world_that_answers(
+fn world_that_responds(
     seed: u64,
     shards: u16,
     acknowledge: Acknowledge,
@@ -110,8 +110,8 @@ fn the_port_is_reachable_only_when_the_node_serves() {
 /// How long one write to the disk takes in the test below.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// Produces one record on a disk that is slow from then on. Gives how long its answer took, and how
-/// many bytes could be read behind the record before it, half a second after the answer.
+/// Produces one record on a disk that is slow from then on. Gives how long its response took, and how
+/// many bytes could be read behind the record before it, half a second after the response.
 fn produce_on_a_slow_disk(
     world: &World,
     node: rt::sim::NodeId,
@@ -139,14 +139,14 @@ fn produce_on_a_slow_disk(
 }
 
 #[test]
-fn a_durable_answer_waits_for_the_disk_and_a_relaxed_one_does_not() {
+fn a_durable_response_waits_for_the_disk_and_a_relaxed_one_does_not() {
     let (world, node, address) = world(3, 1);
     let (took, readable) = produce_on_a_slow_disk(&world, node, address);
     assert!(took >= SLOW, "answered after {took:?}");
     assert!(readable > 0, "what is answered is committed");
 
     for seed in 0..4 {
-        let (world, node, address) = world_that_answers(seed, 1, Acknowledge::Relaxed);
+        let (world, node, address) = world_that_responds(seed, 1, Acknowledge::Relaxed);
         let (took, readable) = produce_on_a_slow_disk(&world, node, address);
         assert!(took < SLOW, "answered after {took:?}");
         // Raft is told what is durable and nothing else, so consumers wait.
@@ -154,7 +154,7 @@ fn a_durable_answer_waits_for_the_disk_and_a_relaxed_one_does_not() {
         let mut faults = world.disk(node).faults();
         faults.slow_by_ns = 0;
         world.disk(node).set_faults(faults);
-        // The answered record may be lost. What is there afterwards is a log without a gap.
+        // The acknowledged record may be lost. What is there afterwards is a log without a gap.
         world.crash(node, CrashKind::PowerCut);
         world.restart(node);
         run_client(&world, address, async |_, client| {
@@ -184,8 +184,8 @@ fn deleted_records_stay_deleted_after_a_power_cut() {
         for offset in 0..3 {
             assert_eq!(produce(client, "value").await, (0, offset));
         }
-        let answer = delete_records(client, 2).await;
-        assert_eq!((answer.error_code, answer.low_watermark), (0, 2));
+        let response = delete_records(client, 2).await;
+        assert_eq!((response.error_code, response.low_watermark), (0, 2));
     });
     world.crash(node, CrashKind::PowerCut);
     world.restart(node);
@@ -229,7 +229,7 @@ fn work_that_comes_after_a_stop_in_order_is_no_failure() {
     world.run_for(Duration::from_secs(1));
 }
 
-/// With `flush = relaxed` a producer may be answered before the entry had its turn.
+/// With `flush = relaxed` a producer may get its response before the entry had its turn.
 #[test]
 fn what_was_taken_just_before_a_stop_in_order_is_there_after_it() {
     let world = World::new(6, WorldOptions::default());

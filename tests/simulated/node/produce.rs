@@ -1,4 +1,4 @@
-//! What a produce is told by one node in a simulated world, where the answer depends on the log.
+//! What a produce is told by one node in a simulated world, where the response depends on the log.
 
 use bytes::Bytes;
 use net::builder::BatchBuilder;

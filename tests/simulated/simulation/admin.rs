@@ -60,7 +60,7 @@ pub async fn churner(shard: Shard, address: SocketAddr, history: Shared) {
         if churn(&shard, &mut client, &history, &mut number).await.is_ok() {
             break;
         }
-        // What was not answered may happen at any time yet: that name says nothing any more.
+        // What got no response may happen at any time yet: that name says nothing any more.
         number += 1;
         shard.sleep(Duration::from_millis(40)).await;
     }
@@ -86,7 +86,7 @@ async fn churn(
             }
         }
         let name = format!("x{number}");
-        // Unknown until it is answered.
+        // Unknown until it gets a response.
         history.borrow_mut().topics.remove(&name);
         let create = !known.get(&name).copied().unwrap_or(false);
         let code = match create {

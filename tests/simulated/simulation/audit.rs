@@ -17,7 +17,7 @@ use crate::simulation::wire::{self, name_of, Broken, Place, DELETED, NO_ERROR, P
 
 const OUT_OF_RANGE: i16 = 1;
 const READ_MAX_BYTES: i32 = 256 << 10;
-/// Between two attempts at a partition that answers with an error.
+/// Between two attempts at a partition that responds with an error.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// One partition from its log start to its high watermark.
@@ -109,8 +109,8 @@ async fn whole(
     loop {
         let floor: Floor = history.borrow().floor(place);
         let asked = [(place, position)];
-        let answer = wire::fetch(client, &asked, (0, -1), READ_MAX_BYTES).await?;
-        let part = parts(&answer, &asked, &[floor], &mut history.borrow_mut()).pop();
+        let response = wire::fetch(client, &asked, (0, -1), READ_MAX_BYTES).await?;
+        let part = parts(&response, &asked, &[floor], &mut history.borrow_mut()).pop();
         let part = part.ok_or(Broken)?;
         history.borrow_mut().audit_progress.insert(place, (part.next, part.code));
         match part.code {

@@ -35,7 +35,7 @@ pub enum Rule {
     Reordered,
     /// Bytes that nobody sent.
     Invented,
-    /// Two answers, or an answer and the log, contradict each other.
+    /// Two responds, or a response and the log, contradict each other.
     Diverged,
     /// A high watermark, a log start, a generation or a group's offset went back.
     WentBack,
@@ -115,7 +115,7 @@ impl Value {
 pub struct Lane {
     /// Sequences that were ever sent: those below.
     pub sent: u32,
-    /// Sequence to the offset that was answered.
+    /// Sequence to the offset in the response.
     pub acknowledged: BTreeMap<u32, i64>,
 }
 
@@ -166,7 +166,7 @@ pub struct History {
     /// A client was refused what it must be granted; the whole log tells what is wrong.
     pub suspicion: Option<String>,
     pub audits: Vec<Audit>,
-    /// How far the audit under way has come, and what it was answered last.
+    /// How far the audit under way has come, and its last response.
     pub audit_progress: BTreeMap<Place, (i64, i16)>,
     pub lives: u32,
     /// The partitions that each life has found, which die with it.
@@ -180,7 +180,7 @@ pub struct History {
     pub mutated: bool,
     /// A partition of such a broker is offline: nothing is gained by waiting for its clients.
     pub offline: bool,
-    /// The last answer that made a client try again.
+    /// The last response that made a client try again.
     pub refused: String,
 }
 
@@ -214,7 +214,7 @@ impl History {
         self.places[place].floor
     }
 
-    /// What an answer to a request tells that began when `floor` held.
+    /// What a response to a request tells that began when `floor` held.
     pub fn told(&mut self, place: Place, floor: Floor, high_watermark: i64, log_start: i64) {
         let name = name_of(place);
         if high_watermark < floor.high_watermark {
@@ -239,7 +239,7 @@ impl History {
         *asked = offset.max(*asked);
     }
 
-    /// The answer to a fetch at `position` says that there is no such offset, and the log starts
+    /// The response to a fetch at `position` says that there is no such offset, and the log starts
     /// at `log_start`. Where the reader goes on.
     pub fn out_of_range(&mut self, place: Place, position: i64, log_start: i64) -> i64 {
         if log_start <= position {
@@ -402,7 +402,7 @@ impl History {
     }
 
     /// An audit does not come to its end: what was acknowledged beyond the place where a
-    /// partition answers with an error is lost.
+    /// partition responds with an error is lost.
     pub fn judge_unreadable(&self) -> Result<(), Violation> {
         for (place, (position, code)) in &self.audit_progress {
             let lanes = self.producers.iter().filter_map(|producer| producer.lanes.get(place));

@@ -30,7 +30,7 @@ const UNKNOWN_MEMBER: i16 = 25;
 const REBALANCE_IN_PROGRESS: i16 = 27;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
-/// What a member goes on with after an answer.
+/// What a member goes on with after a response.
 enum Next {
     /// The generation is over: join again.
     Rejoin,

@@ -35,7 +35,7 @@ fn mutation_empty_ready_reported_early() {
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_recover_without_sync() {
-    // A partition whose first records are lost answers every read with error 56.
+    // A partition whose first records are lost responds to every read with error 56.
     let signs = ["LOST", "(0, 56)"];
     is_revealed(Mutation::RecoverWithoutSync, Faults::Acknowledgements, 60, &signs);
 }

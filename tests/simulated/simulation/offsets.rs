@@ -1,6 +1,6 @@
 //! What a group's offsets may be, and who owns a partition in which generation.
 //!
-//! A commit whose answer was lost may have happened, and may still happen while the broker that
+//! A commit whose response was lost may have happened, and may still happen while the broker that
 //! it was sent to lives; a refused one has not. An offset that is read must be the last one
 //! acknowledged or one of those. Pure facts and rules; no clients.
 

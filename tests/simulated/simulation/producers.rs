@@ -14,7 +14,7 @@ use crate::simulation::history::{Shared, Value};
 use crate::simulation::wire::{self, name_of, Broken, Place, NO_ERROR};
 
 /// Requests of one producer in flight, as Kafka's own have at most. It is also how many batches
-/// of one partition are ever unanswered, and so what the broker must remember.
+/// of one partition are ever in flight, and so what the broker must remember.
 const IN_FLIGHT: usize = 5;
 /// What an idempotent producer that keeps the rules is never told.
 const SEQUENCE_ERRORS: [i16; 4] = [45, 46, 47, 59];
@@ -22,16 +22,16 @@ const SEQUENCE_ERRORS: [i16; 4] = [45, 46, 47, 59];
 /// KAFKA_STORAGE_ERROR: the partition is offline, or the disk is full.
 const STORAGE_ERROR: i16 = 56;
 
-struct Unanswered {
+struct InFlight {
     first: u32,
     count: u32,
     bytes: Bytes,
 }
 
-/// One partition's batches that have no answer; the first `sent` of them are on their way.
+/// One partition's batches that have no response; the first `sent` of them are on their way.
 struct Lane {
     place: Place,
-    window: VecDeque<Unanswered>,
+    window: VecDeque<InFlight>,
     sent: usize,
 }
 
@@ -81,7 +81,7 @@ impl Producer {
         self.shard.random() % below
     }
 
-    /// Sends what is unanswered again, then more, until the clients are to finish.
+    /// Sends what has no response again, then more, until the clients are to finish.
     async fn pump(&mut self, client: &mut Connection) -> Result<(), Broken> {
         self.lanes.iter_mut().for_each(|lane| lane.sent = 0);
         let mut requests = 0;
@@ -99,7 +99,7 @@ impl Producer {
             }
             let told = wire::produced(client).await?;
             requests -= 1;
-            self.answered(&told)?;
+            self.on_response(&told)?;
             if self.random(4) == 0 {
                 self.shard.sleep(Duration::from_micros(self.random(3000))).await;
             }
@@ -128,7 +128,7 @@ impl Producer {
         batches
     }
 
-    fn next_batch(&self, place: Place) -> Unanswered {
+    fn next_batch(&self, place: Place) -> InFlight {
         let count = 1 + self.random(3) as u32;
         let first = {
             let producer = &mut self.history.borrow_mut().producers[self.number as usize];
@@ -145,10 +145,10 @@ impl Producer {
             let (key, text) = Value { producer: self.number, place, sequence }.record();
             builder.push(now_ms, Some(key.as_bytes()), Some(text.as_bytes()), &[]);
         }
-        Unanswered { first, count, bytes: builder.build().expect("a batch").bytes }
+        InFlight { first, count, bytes: builder.build().expect("a batch").bytes }
     }
 
-    fn answered(&mut self, told: &[(Place, i16, i64)]) -> Result<(), Broken> {
+    fn on_response(&mut self, told: &[(Place, i16, i64)]) -> Result<(), Broken> {
         let mut outcome = Ok(());
         for &(place, code, offset) in told {
             let lane = self.lanes.iter_mut().find(|lane| lane.place == place).ok_or(Broken)?;

@@ -43,11 +43,11 @@ async fn turn(
 ) -> Result<(i32, i32), Broken> {
     let floors: Vec<Floor> = (0..PLACES).map(|place| history.borrow().floor(place)).collect();
     let asked: Vec<(Place, i64)> = positions.iter().copied().enumerate().collect();
-    let answer = wire::fetch(client, &asked, session, READ_MAX_BYTES).await?;
-    if answer.error_code != NO_ERROR {
+    let response = wire::fetch(client, &asked, session, READ_MAX_BYTES).await?;
+    if response.error_code != NO_ERROR {
         return Err(Broken);
     }
-    let parts = parts(&answer, &asked, &floors, &mut history.borrow_mut());
+    let parts = parts(&response, &asked, &floors, &mut history.borrow_mut());
     for part in parts {
         positions[part.place] = part.next;
         if part.code == OUT_OF_RANGE {
@@ -58,10 +58,10 @@ async fn turn(
             }
         }
     }
-    Ok((answer.session_id, session.1 + 1))
+    Ok((response.session_id, session.1 + 1))
 }
 
-/// What an answer tells of one partition.
+/// What a response tells of one partition.
 pub struct Part {
     pub place: Place,
     pub code: i16,
@@ -71,15 +71,15 @@ pub struct Part {
     pub high_watermark: i64,
 }
 
-/// Checks a fetch's answer, and takes it apart.
+/// Checks a fetch's response, and takes it apart.
 pub fn parts(
-    answer: &FetchResponse,
+    response: &FetchResponse,
     asked: &[(Place, i64)],
     floors: &[Floor],
     history: &mut History,
 ) -> Vec<Part> {
     let mut parts = Vec::new();
-    for topic in &answer.responses {
+    for topic in &response.responses {
         for told in &topic.partitions {
             let place = wire::place_of(&topic.topic.0, told.partition_index);
             let item = asked.iter().zip(floors).find(|((asked, _), _)| Some(*asked) == place);

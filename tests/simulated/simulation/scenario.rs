@@ -25,7 +25,7 @@ const PORT: u16 = 9092;
 pub const DISK_BYTES: u64 = 1 << 30;
 /// So that some batches are staged, and most are not.
 pub const STAGED_MIN_BYTES: u32 = 5_000;
-/// Virtual times in which a broker must have answered everything after the last fault, and in which
+/// Virtual times in which a broker must have responded to everything after the last fault, and in which
 /// the whole log must have been read, which takes less than a second.
 const LIMITS: Limits = Limits { clients: Duration::from_secs(120), audit: Duration::from_secs(20) };
 /// The same for a broker with a deliberate fault. Clients that hang repeat their requests until the

@@ -10,7 +10,7 @@ use rt::Shard;
 
 use crate::connection::{self, Connection, Settings};
 
-/// How long a client waits for an answer before it gives up the connection.
+/// How long a client waits for a response before it gives up the connection.
 const PATIENCE: Duration = Duration::from_secs(8);
 const SETTINGS: Settings =
     Settings { client_id: "simulated", patience: PATIENCE, timeout_ms: 3000 };
@@ -49,7 +49,7 @@ fn topic_of(place: Place) -> (&'static str, i32) {
     }
 }
 
-/// The place of a partition in an answer.
+/// The place of a partition in a response.
 pub fn place_of(topic: &str, partition: i32) -> Option<Place> {
     match (topic, usize::try_from(partition).ok()?) {
         ("t", partition) if partition < KEPT => Some(partition),
@@ -101,8 +101,8 @@ async fn has_topics(client: &mut Connection) -> Result<bool, Broken> {
 /// Those of the named topics that exist.
 pub async fn topics(client: &mut Connection, names: &[&str]) -> Result<Vec<String>, Broken> {
     let request = requests::metadata(names).with_allow_auto_topic_creation(false);
-    let answer = client.call(&request, 9).await?;
-    let known = answer.topics.iter().filter(|topic| topic.error_code == NO_ERROR);
+    let response = client.call(&request, 9).await?;
+    let known = response.topics.iter().filter(|topic| topic.error_code == NO_ERROR);
     Ok(known.filter_map(|topic| Some(topic.name.as_ref()?.0.to_string())).collect())
 }
 
@@ -124,11 +124,11 @@ pub fn produce(batches: Vec<(Place, Bytes)>) -> ProduceRequest {
     ProduceRequest::default().with_acks(-1).with_timeout_ms(5000).with_topic_data(data.collect())
 }
 
-/// The next answer to a pipelined Produce: partition, code and base offset.
+/// The next response to a pipelined Produce: partition, code and base offset.
 pub async fn produced(client: &mut Connection) -> Result<Vec<(Place, i16, i64)>, Broken> {
-    let answer = client.receive().await?;
+    let response = client.receive().await?;
     let mut told = Vec::new();
-    for topic in &answer.responses {
+    for topic in &response.responses {
         for one in &topic.partition_responses {
             let place = place_of(&topic.name.0, one.index).ok_or(Broken)?;
             told.push((place, one.error_code, one.base_offset));

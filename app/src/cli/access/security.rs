@@ -76,11 +76,11 @@ pub(crate) fn encoded(text: &str) -> String {
 }
 
 fn profile(matches: &ArgMatches) -> Result<(), Failure> {
-    let answer = match (matches.get_flag("relax"), matches.get_flag("strict")) {
+    let response = match (matches.get_flag("relax"), matches.get_flag("strict")) {
         (false, false) => http::ask("GET", "/security/profile".into()),
         (_, strict) => http::ask("POST", format!("/security/profile?strict={strict}")),
     };
-    let profile: Profile = answer?.document()?;
+    let profile: Profile = response?.document()?;
     let mut table = Table::new(&["NODE", "PROFILE"]);
     for (node, is_strict) in &profile.nodes {
         let word = is_strict.map_or("unknown", |it| if it { "strict" } else { "default" });

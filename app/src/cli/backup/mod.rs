@@ -16,7 +16,7 @@ use shards::backup::documents::{BackupStatus, DeletedTopic, Points};
 use shards::http::documents::Verbatim;
 
 use super::client::connect::with_bootstrap;
-use super::client::http::{self, Answer};
+use super::client::http::{self, Response};
 use super::cluster::progress::bytes;
 use super::output::{format_flag, or_dash, plain, Table};
 use crate::cli::report::Format;
@@ -66,10 +66,10 @@ fn point_flag(help: &'static str) -> Arg {
         .help(help)
 }
 
-fn document<T: DeserializeOwned>(answer: Answer) -> Result<Verbatim<T>, Failure> {
-    match answer.status {
-        200 => answer.document(),
-        _ => Err(answer.refusal()),
+fn document<T: DeserializeOwned>(response: Response) -> Result<Verbatim<T>, Failure> {
+    match response.status {
+        200 => response.document(),
+        _ => Err(response.refusal()),
     }
 }
 

@@ -37,8 +37,8 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let [takes_over, accepts_loss] = ["take-over", "accept-loss"].map(|id| matches.get_flag(id));
     let (bootstrap, path) =
         (bootstrap(), format!("/backup/reclaim?take_over={takes_over}&accept_loss={accepts_loss}"));
-    let answer = on_shard(async move |shard| order(&shard, &bootstrap, &path).await)?;
-    let done = document::<Reclaimed>(answer)?;
+    let response = on_shard(async move |shard| order(&shard, &bootstrap, &path).await)?;
+    let done = document::<Reclaimed>(response)?;
     let url = plain(&done.url);
     let text = match done.from_point {
         _ if done.was_owner => format!("this cluster owns {url} already\n"),

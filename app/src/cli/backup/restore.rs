@@ -15,7 +15,7 @@ use shards::http::documents::Verbatim;
 
 use super::{document, moment, point_flag};
 use crate::cli::client::connect::{bootstrap, on_shard};
-use crate::cli::client::http::{self, Answer};
+use crate::cli::client::http::{self, Response};
 use crate::cli::cluster::progress::{bytes, Meter};
 use crate::cli::output::{note, or_dash, plain, Table};
 use crate::cli::progress;
@@ -93,8 +93,8 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         (bootstrap(), matches.get_flag("dry-run"), matches.get_flag("cancel"));
     let format = Format::of(matches);
     on_shard(async move |shard| {
-        let answer = order(&shard, &bootstrap, &format!("/backup/restore?{query}")).await?;
-        let plan = document::<RestorePlan>(answer)?;
+        let response = order(&shard, &bootstrap, &format!("/backup/restore?{query}")).await?;
+        let plan = document::<RestorePlan>(response)?;
         let outcome = match (is_dry_run, cancels) {
             (false, true) => Outcome::Cancelled,
             (true, _) => {
@@ -151,11 +151,13 @@ impl Outcome {
 }
 
 /// Repeats a request while the node says that it may succeed later.
-pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<Answer, Failure> {
+pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<Response, Failure> {
     let (mut until, mut told) = (shard.now() + PATIENCE, String::new());
     loop {
         let reason = match http::of_any(shard, bootstrap, "POST", path).await {
-            Ok(answer) if answer.status == 503 && shard.now() < until => plain(answer.body.trim()),
+            Ok(response) if response.status == 503 && shard.now() < until => {
+                plain(response.body.trim())
+            }
             Err(failure)
                 if failure.details.iter().any(|it| it.contains(http::WAITS))
                     && shard.now() < until =>
@@ -228,23 +230,23 @@ async fn watch(shard: &Shard, bootstrap: &str, plan: &RestorePlan) -> Result<Out
     progress::waiting("restoring");
     let topic = plan.topic.as_ref().map(|name| format!("&topic={name}")).unwrap_or_default();
     let (path, began) = (format!("/backup/restore?id={}{topic}", plain(&plan.id)), shard.now());
-    let (mut meter, mut answered, mut sound) = (Meter::default(), began, began);
+    let (mut meter, mut responded_at, mut sound) = (Meter::default(), began, began);
     let again =
         "the restore goes on by itself: run `chronik-server backup restore` to see how far it is";
     let end = loop {
-        let answer = http::of_any(shard, bootstrap, "GET", &path).await;
-        if answer.as_ref().is_ok_and(|it| it.status == 401) {
+        let response = http::of_any(shard, bootstrap, "GET", &path).await;
+        if response.as_ref().is_ok_and(|it| it.status == 401) {
             let why = "the restore has brought back the old users: sign in as one, or use the admin token";
             return Err(Failure::new(Exit::Failed, why).hint(again));
         }
-        match answer.and_then(document::<RestoreProgress>) {
+        match response.and_then(document::<RestoreProgress>) {
             // Another node may not know of the restore yet.
             Ok(progress) if !progress.running && shard.now() > began + PAUSE => break progress,
             Ok(progress) => {
-                answered = shard.now();
+                responded_at = shard.now();
                 match &progress.problem {
-                    None => sound = answered,
-                    Some(problem) if answered > sound + PROBLEM_PATIENCE => {
+                    None => sound = responded_at,
+                    Some(problem) if responded_at > sound + PROBLEM_PATIENCE => {
                         let message = format!("the restore waits: {}", plain(problem));
                         return Err(Failure::new(Exit::Failed, message).hint(again));
                     }
@@ -252,9 +254,11 @@ async fn watch(shard: &Shard, bootstrap: &str, plan: &RestorePlan) -> Result<Out
                 }
                 let left = progress.partitions.saturating_sub(progress.filled_partitions);
                 let done = progress.filled_bytes.min(progress.bytes);
-                meter.copied(done, progress.bytes, left, answered);
+                meter.copied(done, progress.bytes, left, responded_at);
             }
-            Err(failure) if shard.now() > answered + PATIENCE => return Err(failure.hint(again)),
+            Err(failure) if shard.now() > responded_at + PATIENCE => {
+                return Err(failure.hint(again))
+            }
             Err(_) => {}
         }
         shard.sleep(PAUSE / 2).await;

@@ -61,7 +61,7 @@ struct Tally {
     records: u64,
     bytes: u64,
     requests: u64,
-    /// The sum of the times from request to answer.
+    /// The sum of the times from request to response.
     waited: Duration,
     has_unread: bool,
 }
@@ -71,18 +71,18 @@ impl Phase<'_> {
         let mut unread = Vec::from_iter(unread);
         while !unread.is_empty() && self.has_time() {
             let sent = self.shard.now();
-            let answers =
+            let responses =
                 lane.fetch(unread.iter().map(|(number, left)| (*number, left.start))).await?;
             let mut tally = self.tally.borrow_mut();
             tally.requests += 1;
             tally.waited += self.shard.now().saturating_since(sent);
-            for data in answers {
+            for data in responses {
                 let place = unread.iter_mut().find(|(number, _)| *number == data.partition_index);
                 if let Some((number, left)) = place {
                     tally.count(*number, &data.records.unwrap_or_default(), left)?;
                 }
             }
-            // The first partitions of a request can fill its answer, so they take turns.
+            // The first partitions of a request can fill its response, so they take turns.
             unread.rotate_left(1);
             unread.retain(|(_, left)| !left.is_empty());
         }
@@ -98,7 +98,7 @@ impl Phase<'_> {
 }
 
 impl Tally {
-    /// Counts the whole batches in `bytes`, and takes their offsets from `left`. An answer may end
+    /// Counts the whole batches in `bytes`, and takes their offsets from `left`. A response may end
     /// within a batch.
     fn count(
         &mut self,

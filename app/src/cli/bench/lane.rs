@@ -1,6 +1,6 @@
 //! A lane is a connection to a leader, with the partitions that it writes to.
 //!
-//! Owns the requests of the phases and the checks of their answers. A request is encoded once and
+//! Owns the requests of the phases and the checks of their responses. A request is encoded once and
 //! may be sent many times, so all have one correlation id, and no batch has a producer id. Each lane
 //! is used by one future on the shard of the command.
 
@@ -26,7 +26,7 @@ use rt::Shard;
 use super::plan::Plan;
 use super::scratch::{with_permissions, Layout};
 use crate::cli::client::connect::{
-    broken, checked, no_answer, text, Session, CONNECT_LIMIT, REQUEST_TIMEOUT_MS,
+    broken, checked, no_response, text, Session, CONNECT_LIMIT, REQUEST_TIMEOUT_MS,
 };
 use crate::cli::client::credentials;
 use crate::failure::{Exit, Failure};
@@ -41,7 +41,7 @@ const FETCH_WAIT_MS: i32 = 500;
 const PARTITION_BYTES: i32 = 1 << 20;
 const FETCH_BYTES: i32 = 4 << 20;
 /// Longer than the broker's own limit, so that its error arrives first.
-const ANSWER_LIMIT: Duration = Duration::from_millis(REQUEST_TIMEOUT_MS as u64 + 10_000);
+const RESPONSE_LIMIT: Duration = Duration::from_millis(REQUEST_TIMEOUT_MS as u64 + 10_000);
 
 /// Opens about `connections` lanes. Each leader gets its share by partitions, and each partition is in
 /// at least one lane.
@@ -75,7 +75,7 @@ pub(crate) async fn routes(
     for (leader, partitions) in &layout.leaders {
         let peer = session.client(*leader).await?.stream().peer_addr();
         let host =
-            layout.hosts.get(leader).ok_or_else(|| no_answer(&format!("broker {leader}")))?;
+            layout.hosts.get(leader).ok_or_else(|| no_response(&format!("broker {leader}")))?;
         let count = ((connections * partitions.len() + all / 2) / all).max(1);
         routes.extend((0..count).map(|nth| Route {
             host: host.clone(),
@@ -173,23 +173,23 @@ impl Lane {
     }
 
     pub(crate) async fn skip_response(&mut self) -> Result<(), Failure> {
-        limited(&self.shard, &self.address, ANSWER_LIMIT, self.client.receive_frame())
+        limited(&self.shard, &self.address, RESPONSE_LIMIT, self.client.receive_frame())
             .await
             .map(drop)
     }
 
     pub(crate) async fn send(&mut self, request: Bytes) -> Result<(), Failure> {
-        limited(&self.shard, &self.address, ANSWER_LIMIT, self.client.send_bytes(request)).await
+        limited(&self.shard, &self.address, RESPONSE_LIMIT, self.client.send_bytes(request)).await
     }
 
-    /// Waits for the answer to the oldest request, which wrote to `partition`. Returns the offset of
+    /// Waits for the response to the oldest request, which wrote to `partition`. Returns the offset of
     /// its batch.
     pub(crate) async fn acknowledged(&mut self, partition: i32) -> Result<i64, Failure> {
-        let answer = self.receive::<ProduceRequest>(PRODUCE_VERSION).await?;
-        self.is_throttled |= answer.throttle_time_ms > 0;
-        let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
+        let response = self.receive::<ProduceRequest>(PRODUCE_VERSION).await?;
+        self.is_throttled |= response.throttle_time_ms > 0;
+        let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
         let result = result.filter(|result| result.index == partition);
-        let result = result.ok_or_else(|| no_answer(&format!("partition {partition}")))?;
+        let result = result.ok_or_else(|| no_response(&format!("partition {partition}")))?;
         check("writing to", partition, result.error_code, result.error_message.as_ref())?;
         Ok(result.base_offset)
     }
@@ -216,10 +216,11 @@ impl Lane {
             .with_session_epoch(-1)
             .with_topics(vec![topic]);
         self.send(self.encode(&request, FETCH_VERSION)?).await?;
-        let answer = self.receive::<FetchRequest>(FETCH_VERSION).await?;
-        self.is_throttled |= answer.throttle_time_ms > 0;
-        checked("reading", answer.error_code, None)?;
-        let all: Vec<_> = answer.responses.into_iter().flat_map(|topic| topic.partitions).collect();
+        let response = self.receive::<FetchRequest>(FETCH_VERSION).await?;
+        self.is_throttled |= response.throttle_time_ms > 0;
+        checked("reading", response.error_code, None)?;
+        let all: Vec<_> =
+            response.responses.into_iter().flat_map(|topic| topic.partitions).collect();
         all.iter().try_for_each(|it| check("reading", it.partition_index, it.error_code, None))?;
         Ok(all)
     }
@@ -238,7 +239,7 @@ impl Lane {
 
     async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, Failure> {
         let receiving = self.client.receive_frame();
-        let mut frame = limited(&self.shard, &self.address, ANSWER_LIMIT, receiving).await?;
+        let mut frame = limited(&self.shard, &self.address, RESPONSE_LIMIT, receiving).await?;
         ResponseHeader::decode(&mut frame, R::Response::header_version(version))
             .and_then(|_| R::Response::decode(&mut frame, version))
             .map_err(|error| broken(&self.address, ClientError::Decode(error.to_string())))

@@ -1,7 +1,7 @@
 //! The produce phase: writes full batches as fast as the brokers acknowledge them.
 //!
 //! All requests are encoded before the clock starts. A batch is taken from the limit of bytes before
-//! it is sent, and counts when it is acknowledged. The phase waits for every answer.
+//! it is sent, and counts when it is acknowledged. The phase waits for every response.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use super::plan::Plan;
 use super::throughput::{take_throttled, Clock, Limit, Throughput};
 use crate::failure::Failure;
 
-/// A lane whose answers take longer has one request in flight. So the phase also ends on time with a
+/// A lane whose responses take longer has one request in flight. So the phase also ends on time with a
 /// slow network or a quota.
 const SLOW: Duration = Duration::from_secs(1);
 
@@ -67,7 +67,7 @@ struct Tally {
     /// Batches that may still be sent.
     left: u64,
     acknowledged: u64,
-    /// The sum of the times from request to answer.
+    /// The sum of the times from request to response.
     waited: Duration,
     written: Written,
 }

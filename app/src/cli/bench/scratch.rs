@@ -12,7 +12,7 @@ use net::ErrorCode;
 use shards::balancer::BENCH_PREFIX;
 
 use super::plan::Plan;
-use crate::cli::client::connect::{checked, no_answer, Session, LATEST};
+use crate::cli::client::connect::{checked, no_response, Session, LATEST};
 use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 
@@ -117,7 +117,7 @@ impl Scratch {
         })
     }
 
-    /// Waits until the leaders of all partitions answer.
+    /// Waits until the leaders of all partitions respond.
     pub(crate) async fn ready(
         &self,
         session: &Session,
@@ -137,19 +137,19 @@ impl Scratch {
 
     async fn layout(&self, session: &Session, partitions: usize) -> Result<Layout, Failure> {
         let what = format!("topic `{}`", self.name);
-        let answer = session.metadata(Some(std::slice::from_ref(&self.name)), false).await?;
-        let topic = answer.topics.first().ok_or_else(|| no_answer(&what))?;
+        let response = session.metadata(Some(std::slice::from_ref(&self.name)), false).await?;
+        let topic = response.topics.first().ok_or_else(|| no_response(&what))?;
         checked(&what, topic.error_code, None)?;
         let numbers = Vec::from_iter(0..partitions as i32);
         admin::offsets::of(session, &self.name, &numbers, LATEST).await?;
         let leaders = client::by_leader(&client::leaders_of(topic));
         if leaders.values().map(Vec::len).sum::<usize>() != partitions {
-            return Err(no_answer(&format!("a partition of {what}")));
+            return Err(no_response(&format!("a partition of {what}")));
         }
         let replicas = || topic.partitions.iter().map(|partition| &partition.replica_nodes);
         let used =
-            answer.brokers.iter().filter(|it| replicas().any(|all| all.contains(&it.node_id)));
-        let holders = answer
+            response.brokers.iter().filter(|it| replicas().any(|all| all.contains(&it.node_id)));
+        let holders = response
             .brokers
             .iter()
             .map(|it| it.node_id)
@@ -179,7 +179,7 @@ impl Scratch {
         let shard = session.shard().clone();
         let deadline = shard.now() + DELETE_LIMIT;
         loop {
-            // A signal may have left a request without its answer, and brokers close idle connections.
+            // A signal may have left a request without its response, and brokers close idle connections.
             let verdict = match session.reconnect().await {
                 Ok(()) => self.ask_to_delete(session).await,
                 Err(failure) => Err(failure),

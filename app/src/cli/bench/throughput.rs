@@ -20,7 +20,7 @@ pub(crate) struct Throughput {
     pub records: u64,
     /// The batches of these records, with their headers.
     pub batch_bytes: u64,
-    /// From the first request to the last answer.
+    /// From the first request to the last response.
     pub elapsed: Duration,
     /// The phase has ended before its time: at the limit of bytes, or at the last record.
     pub is_exhausted: bool,

@@ -170,7 +170,7 @@ fn other_protocol(address: &str, length: i32) -> Option<Failure> {
     Some(Failure::new(Exit::Failed, format!("{address} {protocol}")).hint(BOTH_PORTS))
 }
 
-/// Fails if the broker's answer contains an error.
+/// Fails if the broker's response contains an error.
 pub(crate) fn checked(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
     Ok(client::checked(what, code, message)?)
 }
@@ -207,8 +207,8 @@ fn refused(what: &str, code: i16, message: Option<&StrBytes>) -> Failure {
     }
 }
 
-/// The broker's answer lacks what was asked for.
-pub(crate) fn no_answer(what: &str) -> Failure {
+/// The broker's response lacks what was asked for.
+pub(crate) fn no_response(what: &str) -> Failure {
     Error::Missing(what.to_owned()).into()
 }
 

@@ -17,7 +17,7 @@ use super::connect::{bootstrap, host_and_port, on_shard, CONNECT_LIMIT};
 use super::credentials;
 use crate::failure::{Exit, Failure};
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(70);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(70);
 const NO_BROKER: &str = "name a running broker with --bootstrap-server HOST:PORT";
 const NO_HTTP: &str = "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or SASL, name \
                        the admin port with --bootstrap-server; if that has TLS, write https://HOST:PORT, and name \
@@ -27,15 +27,15 @@ const WRONG_PORT: &str = "this command needs the admin port: name it with --boot
                           unless its Kafka port serves HTTP";
 /// No port serves this route, and each kind of port says so in its own words.
 const PROBE_PATH: &str = "/health/port";
-/// How a node begins its answer that can do nothing before its cluster has a majority.
+/// How a node begins its response that can do nothing before its cluster has a majority.
 pub(crate) const WAITS: &str = "this node does not serve yet";
 
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub status: u16,
     pub body: String,
 }
 
-impl Answer {
+impl Response {
     /// The body as a document of our routes. Any other body is the broker's reason for a refusal.
     pub(crate) fn document<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_str(&self.body).map_err(|_| self.refusal())
@@ -67,7 +67,7 @@ impl Answer {
 }
 
 /// Like [`of_any`], for a command that does not run on a shard.
-pub(crate) fn ask(method: &'static str, path: String) -> Result<Answer, Failure> {
+pub(crate) fn ask(method: &'static str, path: String) -> Result<Response, Failure> {
     let bootstrap = bootstrap();
     on_shard(async move |shard| of_any(&shard, &bootstrap, method, &path).await)
 }
@@ -87,7 +87,7 @@ impl Port<'_> {
         method: &str,
         path: &str,
         authorization: Option<&Secret>,
-    ) -> io::Result<Answer> {
+    ) -> io::Result<Response> {
         let (address, socket) = (self.address, self.shard.connect(self.address).await?);
         let stream = match &self.tls {
             Some((name, trust)) => {
@@ -106,7 +106,7 @@ impl Port<'_> {
         let response = net::http_client::ask(stream, request).await.map_err(|error| {
             io::Error::other(format!("{address} does not respond to HTTP requests ({error})"))
         })?;
-        Ok(Answer {
+        Ok(Response {
             status: response.status().as_u16(),
             body: String::from_utf8_lossy(response.body()).into_owned(),
         })
@@ -118,26 +118,26 @@ impl Port<'_> {
         limit: Duration,
         (method, path): (&str, &str),
         proofs: &[Secret],
-    ) -> io::Result<Answer> {
+    ) -> io::Result<Response> {
         let mut proofs = proofs.iter();
         loop {
             let asked = self.shard.timeout(limit, self.request(method, path, proofs.next())).await;
-            let answer = asked.map_err(|_| {
+            let response = asked.map_err(|_| {
                 io::Error::other(format!("no response within {} s", limit.as_secs()))
             })??;
-            if ![401, 403].contains(&answer.status) || proofs.len() == 0 {
-                return Ok(answer);
+            if ![401, 403].contains(&response.status) || proofs.len() == 0 {
+                return Ok(response);
             }
         }
     }
 
-    /// Returns the answer to a GET, or else that to a probe, with the proofs for the request. The probe
+    /// Returns the response to a GET, or else that to a probe, with the proofs for the request. The probe
     /// comes first, so that only an admin port receives a secret, and only one that it needs.
     async fn begin(
         &self,
         (method, path): (&str, &str),
         token: Option<Secret>,
-    ) -> io::Result<(Answer, Vec<Secret>)> {
+    ) -> io::Result<(Response, Vec<Secret>)> {
         let is_private = self.tls.is_some() || self.address.ip().is_loopback();
         let mut proofs =
             Vec::from_iter(user().filter(|_| is_private).into_iter().chain(token.clone()));
@@ -187,14 +187,14 @@ fn trust() -> io::Result<Trust> {
     }
 }
 
-/// Sends a request to the first of the bootstrap brokers that answers HTTP. So one list can name the Kafka listener and
+/// Sends a request to the first of the bootstrap brokers that serves HTTP. So one list can name the Kafka listener and
 /// the admin port of a secured broker.
 pub(crate) async fn of_any(
     shard: &Shard,
     bootstrap: &str,
     method: &str,
     path: &str,
-) -> Result<Answer, Failure> {
+) -> Result<Response, Failure> {
     // A token that cannot be read is not the fault of a broker, and most reads need none.
     let token = token().or_else(|failure| if method == "GET" { Ok(None) } else { Err(failure) })?;
     let mut tried = Failure::new(Exit::Failed, "no broker has responded").hint(NO_BROKER);
@@ -221,17 +221,17 @@ pub(crate) async fn of_any(
                 io::Result::Ok((port.begin((method, path), token.clone()).await?, port))
             };
             let (proofs, port) = match begun.await {
-                Ok(((answer, proofs), port)) => match answer.other_port() {
+                Ok(((response, proofs), port)) => match response.other_port() {
                     Some(port) => {
                         tried.message = "no admin port has responded".into();
                         tried = tried.detail(format!("{place} is {port}")).hint(WRONG_PORT);
                         break;
                     }
-                    None if method == "GET" && answer.is_of_waiting_node() => {
-                        waiting.get_or_insert(answer);
+                    None if method == "GET" && response.is_of_waiting_node() => {
+                        waiting.get_or_insert(response);
                         break;
                     }
-                    None if method == "GET" => return Ok(answer),
+                    None if method == "GET" => return Ok(response),
                     None => (proofs, port),
                 },
                 Err(error) => {
@@ -240,12 +240,12 @@ pub(crate) async fn of_any(
                 }
             };
             // From here on the request may take effect, so no other broker is asked.
-            match port.ask(ANSWER_LIMIT, (method, path), &proofs).await {
-                Ok(answer) if answer.body.starts_with(WAITS) => {
-                    tried = tried.detail(format!("{place}: {}", answer.body.trim_end()));
+            match port.ask(RESPONSE_LIMIT, (method, path), &proofs).await {
+                Ok(response) if response.body.starts_with(WAITS) => {
+                    tried = tried.detail(format!("{place}: {}", response.body.trim_end()));
                     break;
                 }
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => {
                     let hint =
                         "the change may have been made: look at the state before you repeat it";

@@ -1,6 +1,6 @@
 //! `chronik-server cluster transfer-leader`: which node leads which partition.
 //!
-//! The broker that is asked does it all (`POST /admin/transfer-leader`); here its answer is shown. Column names
+//! The broker that is asked does it all (`POST /admin/transfer-leader`); here its response is shown. Column names
 //! are an interface.
 
 use std::fmt::Write as _;
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     fn lists(status: u16, body: &str) -> Result<Transfers, Failure> {
-        http::Answer { status, body: body.into() }.document()
+        http::Response { status, body: body.into() }.document()
     }
 
     #[test]

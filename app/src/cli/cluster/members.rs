@@ -5,7 +5,7 @@
 use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
 
-use crate::cli::client::http::{self, Answer};
+use crate::cli::client::http::{self, Response};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
@@ -50,7 +50,7 @@ pub(crate) fn join(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn order(matches: &ArgMatches, path: String) -> Result<(), Failure> {
-    let Answer { status, body } = http::ask("POST", path)?;
+    let Response { status, body } = http::ask("POST", path)?;
     if status != 200 {
         return Err(Failure::new(Exit::Failed, body.trim()));
     }

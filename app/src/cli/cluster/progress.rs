@@ -18,7 +18,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// Moves that wait and are named.
 const NAMED_MAX: usize = 5;
 
-/// The answer of the first broker that gives one.
+/// The response of the first broker that gives one.
 pub(crate) async fn ask(
     shard: &Shard,
     brokers: &[String],
@@ -49,7 +49,7 @@ pub(crate) fn bytes(count: u64) -> String {
     }
 }
 
-/// Follows the moves through the answers of [`ask`].
+/// Follows the moves through the responses of [`ask`].
 #[derive(Default)]
 pub(crate) struct Moves {
     /// The most bytes that were left.

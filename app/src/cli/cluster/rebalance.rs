@@ -96,18 +96,18 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let (bootstrap, format) = (bootstrap(), Format::of(matches));
     on_shard(move |shard| async move {
-        let answer = http::of_any(&shard, &bootstrap, "POST", &path).await?;
-        let (answer, cancelled) = match cancels {
-            true => (Rebalance::default(), answer.document::<Cancellation>()?.cancelled),
-            false => (answer.document()?, 0),
+        let response = http::of_any(&shard, &bootstrap, "POST", &path).await?;
+        let (response, cancelled) = match cancels {
+            true => (Rebalance::default(), response.document::<Cancellation>()?.cancelled),
+            false => (response.document()?, 0),
         };
-        let replicas = &answer.replicas;
+        let replicas = &response.replicas;
         let show = |text: &str, is_finished: bool| {
             let json = json!({
-                "moved": answer.leaders.moved,
-                "failed": answer.leaders.failed,
+                "moved": response.leaders.moved,
+                "failed": response.leaders.failed,
                 "replicas": replicas,
-                "excluded_from_balancer": answer.excluded_from_balancer,
+                "excluded_from_balancer": response.excluded_from_balancer,
                 "cancelled": cancelled,
                 "dry_run": is_dry,
                 "finished": is_finished,
@@ -120,10 +120,13 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             return Ok(());
         }
         if is_dry {
-            show(&format!("{}nothing has been changed\n{more}", plan(&answer, usize::MAX)), false);
+            show(
+                &format!("{}nothing has been changed\n{more}", plan(&response, usize::MAX)),
+                false,
+            );
             return Ok(());
         }
-        let (text, failure) = begun(&answer);
+        let (text, failure) = begun(&response);
         format.preview(&(text + more));
         let end = match waits {
             true => follow(&shard, &bootstrap, !replicas.is_empty()).await,

@@ -75,18 +75,18 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     on_shard(move |shard| async move {
         let witnesses = if waits { witnesses(&shard, &bootstrap, node).await } else { Vec::new() };
         let path = format!("/cluster/remove?node={node}&action={action}{accepts}");
-        let answer = http::of_any(&shard, &bootstrap, "POST", &path).await?;
-        if answer.status != 200 {
-            return Err(Failure::new(Exit::Failed, answer.body.trim()));
+        let response = http::of_any(&shard, &bootstrap, "POST", &path).await?;
+        if response.status != 200 {
+            return Err(Failure::new(Exit::Failed, response.body.trim()));
         }
-        let answer: Replacement = answer.document().unwrap_or_default();
+        let response: Replacement = response.document().unwrap_or_default();
         let outcome = match action {
             "cancel" => Outcome::Stays,
             "replace" => Outcome::Replaced,
             _ if waits => follow(&shard, &witnesses, node, format).await,
             _ => Outcome::Leaving,
         };
-        outcome.show(format, node, &answer.losses)
+        outcome.show(format, node, &response.losses)
     })
 }
 
@@ -138,7 +138,7 @@ async fn witnesses(shard: &Shard, bootstrap: &str, node: u32) -> Vec<String> {
     [bootstrap.to_owned()].into_iter().chain(others.filter_map(|it| it.member?.address)).collect()
 }
 
-/// The progress as the first broker shows it that answers.
+/// The progress as the first broker that responds shows it.
 async fn ask(shard: &Shard, witnesses: &[String], node: u32) -> Result<Progress, Failure> {
     let until = shard.now() + SILENCE_MAX;
     while shard.now() < until {

@@ -73,9 +73,9 @@ fn describe(Upgrade { from, to, enables, .. }: &Upgrade) -> String {
 }
 
 fn ask(query: &str) -> Result<Verbatim<Upgrade>, Failure> {
-    let answer = http::ask("POST", format!("/cluster/upgrade?{query}"))?;
-    match answer.status {
-        200 => answer.document(),
-        _ => Err(Failure::new(Exit::Failed, answer.body.trim())),
+    let response = http::ask("POST", format!("/cluster/upgrade?{query}"))?;
+    match response.status {
+        200 => response.document(),
+        _ => Err(Failure::new(Exit::Failed, response.body.trim())),
     }
 }

@@ -68,7 +68,7 @@ impl Fetcher {
     }
 }
 
-/// The records in the answer for a partition, or its error.
+/// The records in the response for a partition, or its error.
 pub(crate) fn records_of(partition: &Partition, data: PartitionData) -> Result<Fetched, Failure> {
     checked(&named(partition), data.error_code, None)?;
     let aborted = data.aborted_transactions.unwrap_or_default();

@@ -84,11 +84,11 @@ impl Reader {
         };
         started?;
         loop {
-            let Either::Right(answers) = rt::either(stop.recv(), self.next()).await else {
+            let Either::Right(responses) = rt::either(stop.recv(), self.next()).await else {
                 return Ok(());
             };
-            let Some(answers) = answers? else { return Ok(()) };
-            if self.print(answers).await?.is_err() {
+            let Some(responses) = responses? else { return Ok(()) };
+            if self.print(responses).await?.is_err() {
                 return Ok(());
             }
         }
@@ -139,10 +139,12 @@ impl Reader {
             return Ok(None);
         }
         self.show_progress();
-        let answers = beside(&mut self.member, self.fetcher.fetch(&self.places)).await?;
+        let responses = beside(&mut self.member, self.fetcher.fetch(&self.places)).await?;
         match &self.member {
-            None => Ok(Some(answers)),
-            Some(member) if member.is_settled() => self.reset_lost_offsets(answers).await.map(Some),
+            None => Ok(Some(responses)),
+            Some(member) if member.is_settled() => {
+                self.reset_lost_offsets(responses).await.map(Some)
+            }
             // Another member may have these partitions by now.
             Some(_) => Ok(Some(Responses::new())),
         }
@@ -205,11 +207,11 @@ impl Reader {
         Ok(true)
     }
 
-    /// Moves the places that are outside of their logs, and returns the other answers.
-    async fn reset_lost_offsets(&mut self, answers: Responses) -> Result<Responses, Failure> {
+    /// Moves the places that are outside of their logs, and returns the other responses.
+    async fn reset_lost_offsets(&mut self, responses: Responses) -> Result<Responses, Failure> {
         let code = ErrorCode::OffsetOutOfRange.code();
         let (lost, others): (Responses, _) =
-            answers.into_iter().partition(|(_, data)| data.error_code == code);
+            responses.into_iter().partition(|(_, data)| data.error_code == code);
         for (partition, _) in lost {
             let Some(place) = self.places.get_mut(&partition) else { continue };
             let reset = bounds::reset(&mut self.fetcher, self.job.start, &partition, place.next);
@@ -227,13 +229,13 @@ impl Reader {
         Ok(others)
     }
 
-    async fn print(&mut self, answers: Responses) -> Result<Result<(), Enough>, Failure> {
+    async fn print(&mut self, responses: Responses) -> Result<Result<(), Enough>, Failure> {
         let placed = |(partition, data)| {
             let place = *self.places.get(&partition)?;
             let fetched = records_of(&partition, data);
             Some((partition, place, fetched))
         };
-        let work: Vec<_> = answers.into_iter().filter_map(placed).collect();
+        let work: Vec<_> = responses.into_iter().filter_map(placed).collect();
         if work.is_empty() {
             return Ok(Ok(()));
         }

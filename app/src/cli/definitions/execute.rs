@@ -23,7 +23,7 @@ use super::plan::{Change, Membership, Plan, QuotaChange, Reconfiguration, Steps}
 use super::state::AT_ONCE;
 use super::subjects::Registrar;
 use crate::cli::access::security::encoded;
-use crate::cli::client::connect::{bootstrap, no_answer, Session};
+use crate::cli::client::connect::{bootstrap, no_response, Session};
 use crate::cli::client::http;
 use crate::cli::progress;
 use crate::cli::topic::settings::with_nearest;
@@ -198,8 +198,8 @@ impl<'a> Run<'a> {
             let groups =
                 String::from_iter(own.iter().map(|it| format!("&{verb}={}", encoded(&it.1.group))));
             let path = format!("/security/groups?user={}{groups}", encoded(user));
-            let answer = http::of_any(self.session.shard(), &bootstrap(), "POST", &path).await?;
-            answer.document::<Value>().map_err(|it| self.plan.changes[own[0].0].locate(it))?;
+            let response = http::of_any(self.session.shard(), &bootstrap(), "POST", &path).await?;
+            response.document::<Value>().map_err(|it| self.plan.changes[own[0].0].locate(it))?;
             self.done.borrow_mut().extend(own.iter().map(|it| it.0));
             Ok(())
         })
@@ -265,7 +265,7 @@ fn in_order<'n, T>(
 ) -> Vec<Result<(), Failure>> {
     let mut by_name = BTreeMap::from_iter(outcomes);
     let outcome =
-        |name: &str| Ok(by_name.remove(name).ok_or_else(|| no_answer(name))?.map(drop)?);
+        |name: &str| Ok(by_name.remove(name).ok_or_else(|| no_response(name))?.map(drop)?);
     names.map(outcome).collect()
 }
 

@@ -167,7 +167,7 @@ async fn approved(
     }
     let refusal = Failure::new(Exit::Failed, "the changes were not confirmed");
     confirm::ask("Apply the changes?", refusal.hint("`--yes` makes them without asking"))?;
-    // The answer may have taken any time.
+    // The confirmation may have taken any time.
     let fresh = checked(session, matches, definitions).await?;
     if !fresh.plan.has_changes_of(&shown.plan) || !fresh.at_stake.is_subset(&shown.at_stake) {
         return Err(Failure::new(Exit::Failed, "the cluster has changed since the plan was shown")

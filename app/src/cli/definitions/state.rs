@@ -153,8 +153,8 @@ pub(super) async fn user_groups(session: &Session) -> Result<Option<Groups>, Fai
     if !admin::users::stores_groups(session).await? {
         return Ok(None);
     }
-    let answer = http::of_any(session.shard(), &bootstrap(), "GET", "/security/groups").await?;
-    answer.document().map(Some)
+    let response = http::of_any(session.shard(), &bootstrap(), "GET", "/security/groups").await?;
+    response.document().map(Some)
 }
 
 fn available<T>(read: Result<T, Failure>) -> Result<Option<T>, Failure> {

@@ -122,11 +122,11 @@ fn judge(problems: Vec<String>, otherwise: &str) -> Check {
 
 /// The broker that uses the directory; `in_use` says that there is one.
 fn ask_broker(config: &Config, in_use: &str) -> Check {
-    let answer = match ready::http_address(config) {
+    let response = match ready::http_address(config) {
         Some(address) => health(config, address),
         None => Err("its port is not configured".to_owned()),
     };
-    match answer {
+    match response {
         Ok(problems) => judge(problems, "the running broker reports no damage"),
         Err(why) => {
             let found = format!("not checked: {in_use}, and {why}");

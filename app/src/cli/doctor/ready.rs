@@ -14,13 +14,13 @@ use security::tls::Trust;
 use serde_json::json;
 
 use crate::cli::client::connect::on_shard;
-use crate::cli::client::http::{self, Answer};
+use crate::cli::client::http::{self, Response};
 use crate::cli::report::Format;
 use crate::cli::{self, options, order};
 use crate::config::Config;
 use crate::failure::{Exit, Failure};
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 const DECISION_LIMIT: Duration = Duration::from_secs(20);
 
 pub(crate) fn with_flags(command: Command) -> Command {
@@ -47,7 +47,7 @@ pub(crate) fn stoppable(matches: &ArgMatches) -> Result<(), Failure> {
         Failure::new(Exit::Usage, "the broker has no HTTP port to ask").hint("set metrics_port")
     })?;
     let (is_refused, text) = match get(&config, address, "/health/stoppable", DECISION_LIMIT) {
-        Ok(Answer { status, body }) => (status == 409, body),
+        Ok(Response { status, body }) => (status == 409, body),
         Err(failure) => (false, format!("{}\n", failure.message)),
     };
     let json = json!({ "stoppable": !is_refused, "response": text.trim_end() });
@@ -64,43 +64,43 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         .and_then(|process| broker_flags(&std::fs::read(format!("/proc/{process}/cmdline")).ok()?));
     let config =
         options::resolve(&options::sources(of_process.as_ref().unwrap_or(matches)))?.config;
-    let (address, answer) = match http_address(&config) {
+    let (address, response) = match http_address(&config) {
         Some(address) => (address, ready(&config, address)),
         None => {
             let address = local(config.broker.bind_addr, config.broker.kafka_port);
             (address, connect(address))
         }
     };
-    let (text, problems) = match &answer {
+    let (text, problems) = match &response {
         Ok(text) => (text.as_str(), problems(text).collect()),
         Err(failure) => ("", vec![failure.message.as_str()]),
     };
     let json = json!({
-        "ready": answer.is_ok(),
+        "ready": response.is_ok(),
         "address": address.to_string(),
         "over_http": http_address(&config).is_some(),
         "problems": problems,
     });
     Format::of(matches).show(text, &json);
-    answer.map(drop)
+    response.map(drop)
 }
 
-/// The answer of a broker that is ready.
+/// The response of a broker that is ready.
 fn ready(config: &Config, address: SocketAddr) -> Result<String, Failure> {
     match ask(config, address)? {
-        Answer { status: 200, body } => Ok(body),
-        Answer { body, .. } => {
+        Response { status: 200, body } => Ok(body),
+        Response { body, .. } => {
             Err(Failure::new(Exit::Failed, format!("{address}: {}", body.trim_end())))
         }
     }
 }
 
-/// The problems in an answer of [`ask`].
+/// The problems in a response of [`ask`].
 pub(crate) fn problems(body: &str) -> impl Iterator<Item = &str> {
     body.lines().filter_map(|line| line.strip_prefix("degraded: "))
 }
 
-/// Where the broker with this configuration answers HTTP, if it does so on a known port. With TLS, only the metrics port counts.
+/// Where the broker with this configuration serves HTTP, if it does so on a known port. With TLS, only the metrics port counts.
 pub(crate) fn http_address(config: &Config) -> Option<SocketAddr> {
     let admin = config.broker.admin_port.filter(|_| config.security.admin_keystore.is_none());
     let admin = admin.map(|port| local(config.admin_ip(), port));
@@ -113,13 +113,13 @@ pub(crate) fn http_address(config: &Config) -> Option<SocketAddr> {
 }
 
 /// `GET /health/ready`.
-pub(crate) fn ask(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
-    get(config, address, "/health/ready", ANSWER_LIMIT)
+pub(crate) fn ask(config: &Config, address: SocketAddr) -> Result<Response, Failure> {
+    get(config, address, "/health/ready", RESPONSE_LIMIT)
 }
 
 /// `GET /health`, which shows a stranger the kinds of the problems.
-pub(crate) fn ask_kinds(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
-    get(config, address, "/health", ANSWER_LIMIT)
+pub(crate) fn ask_kinds(config: &Config, address: SocketAddr) -> Result<Response, Failure> {
+    get(config, address, "/health", RESPONSE_LIMIT)
 }
 
 fn get(
@@ -127,7 +127,7 @@ fn get(
     address: SocketAddr,
     path: &'static str,
     limit: Duration,
-) -> Result<Answer, Failure> {
+) -> Result<Response, Failure> {
     let (set, is_metrics) = (&config.security, config.broker.metrics_port == Some(address.port()));
     // The broker may not have loaded a renewed certificate yet, so its files cannot vouch for it.
     let trust = (is_metrics && set.metrics_stores().0.is_some()).then(Trust::unverified);
@@ -136,24 +136,25 @@ fn get(
     on_shard(move |shard| async move {
         let port = http::Port { shard: &shard, address, tls };
         let request = port.request("GET", path, None);
-        answered(address, shard.timeout(limit, request).await)
+        response_or_failure(address, shard.timeout(limit, request).await)
     })
 }
 
 /// With TLS or SASL and no HTTP port, an open Kafka port is all that can be seen without a login.
 fn connect(address: SocketAddr) -> Result<String, Failure> {
     on_shard(move |shard| async move {
-        answered(address, shard.timeout(ANSWER_LIMIT, shard.connect(address)).await).map(drop)
+        response_or_failure(address, shard.timeout(RESPONSE_LIMIT, shard.connect(address)).await)
+            .map(drop)
     })?;
     Ok(format!("{address} accepts connections; set metrics_port to check more than that\n"))
 }
 
-fn answered<T>(
+fn response_or_failure<T>(
     address: SocketAddr,
     outcome: Result<std::io::Result<T>, rt::Elapsed>,
 ) -> Result<T, Failure> {
     let reason = match outcome {
-        Ok(Ok(answer)) => return Ok(answer),
+        Ok(Ok(response)) => return Ok(response),
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("{address} does not respond"),
     };

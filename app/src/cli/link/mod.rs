@@ -105,11 +105,11 @@ async fn ask<T: DeserializeOwned>(
 ) -> Result<Verbatim<T>, Failure> {
     let until = shard.now() + PATIENCE;
     loop {
-        let answer = http::of_any(shard, &bootstrap(), method, path).await?;
-        match answer.status {
-            200 => return answer.document(),
+        let response = http::of_any(shard, &bootstrap(), method, path).await?;
+        match response.status {
+            200 => return response.document(),
             503 if shard.now() < until => shard.sleep(RETRY_PAUSE).await,
-            _ => return Err(answer.refusal()),
+            _ => return Err(response.refusal()),
         }
     }
 }

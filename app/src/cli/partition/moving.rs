@@ -17,7 +17,7 @@ use crate::failure::{Exit, Failure};
 
 /// Between two looks at the moves.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// The wait is given up when no broker has answered for so long.
+/// The wait is given up when no broker has responded for so long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long a broker may show the old replicas after a move has ended, or a spare replica that still leads.
 const LAG_MAX: Duration = Duration::from_secs(20);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use clap::ArgMatches;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use net::http_client::{self, Answer};
+use net::http_client::{self, Response};
 use schemas::{Format, Import, Schema, FILES_MAX};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -103,29 +103,29 @@ impl Registry {
     ) -> Found<T> {
         let (until, is_repeatable) = (Instant::now() + PATIENCE, method != "DELETE");
         let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
-        let mut answer = self.send(method, path, &body, is_repeatable)?;
-        while (answer.status >= 500 || answer.status == 429)
+        let mut response = self.send(method, path, &body, is_repeatable)?;
+        while (response.status >= 500 || response.status == 429)
             && is_repeatable
             && Instant::now() < until
         {
             std::thread::sleep(RETRY_PAUSE);
             self.0.rotate_left(1);
-            answer = self.send(method, path, &body, is_repeatable)?;
+            response = self.send(method, path, &body, is_repeatable)?;
         }
         let Address { url, authorization, .. } = &self.0[0];
         let foreign = || {
             Failure::new(Exit::Failed, format!("{url} does not respond like a schema registry"))
-                .detail(format!("{answer:?}"))
+                .detail(format!("{response:?}"))
                 .hint(NO_REGISTRY)
         };
-        if answer.status == 200 {
-            return serde_json::from_slice(&answer.body).map(Ok).map_err(|_| foreign());
+        if response.status == 200 {
+            return serde_json::from_slice(&response.body).map(Ok).map_err(|_| foreign());
         }
-        let refusal = serde_json::from_slice::<Refusal>(&answer.body).ok();
+        let refusal = serde_json::from_slice::<Refusal>(&response.body).ok();
         let failure = refusal.as_ref().map(|Refusal { error_code, message }| {
             Failure::new(Exit::Failed, format!("schema registry: {message} (error {error_code})"))
         });
-        match (answer.status, failure) {
+        match (response.status, failure) {
             (404, Some(failure)) => {
                 Ok(Err(failure.hint("`chronik-server schema list` shows the subjects")))
             }
@@ -142,7 +142,7 @@ impl Registry {
         path: &str,
         body: &Bytes,
         is_repeatable: bool,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let mut failure =
             Failure::new(Exit::Failed, "the schema registry cannot be reached").hint(NO_REGISTRY);
         let count = self.0.len();
@@ -162,7 +162,7 @@ impl Registry {
                 Ok(http_client::send(&shard, request, trust.as_ref(), limit).await)
             };
             match on_shard(send)? {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(_) if attempt < hasty => {}
                 Err(error) => {
                     failure = failure.detail(format!("{url}: {}", security::tls::explain(&error)))

@@ -1,6 +1,6 @@
 //! `standalone --force-bootstrap`: the last resort after the loss of all other nodes of a cluster.
 //!
-//! Refuses if any of them answers, says what is lost, and does nothing before an operator has typed the id of the
+//! Refuses if any of them responds, says what is lost, and does nothing before an operator has typed the id of the
 //! cluster. The work itself is in `bootstrap/src/alone.rs`; the start goes on afterwards.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use crate::cli::output::print;
 use crate::config::Config;
 use crate::failure::{Exit, Failure};
 
-/// A node that does not answer within this time is taken for dead.
+/// A node that does not respond within this time is taken for dead.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// Lost partitions that are named.
 const NAMED_MAX: usize = 20;
@@ -44,7 +44,7 @@ pub(crate) fn run(config: &Config) -> Result<(), Failure> {
             );
             return Ok(());
         }
-        refuse_if_any_answers(&shard, &remains, listed).await?;
+        refuse_if_any_responds(&shard, &remains, listed).await?;
         confirm(&remains, has_bucket)?;
         let options = |shards| WalOptions::for_shards(budget_bytes, shards);
         let done = remains.stand_alone(&shard, &data, &own, options).await;
@@ -68,7 +68,7 @@ fn raft_address(peer: &PeerOptions) -> String {
     shards::nodes::raft_address(&peer.host, peer.raft_port)
 }
 
-async fn refuse_if_any_answers(
+async fn refuse_if_any_responds(
     shard: &Shard,
     remains: &Remains,
     listed: BTreeMap<i32, String>,

@@ -397,7 +397,7 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
 async fn ask_to_stop(broker: shards::Broker, requests: ThreadReceiver<()>) {
     while requests.recv().await.is_some() {
         shards::stops::own::ask(&broker).await;
-        // That decision also answers the signals that came meanwhile.
+        // That decision also handles the signals that came meanwhile.
         while requests.try_recv().is_some() {}
     }
 }

@@ -167,7 +167,7 @@ impl Screen {
     }
 
     fn durability(&self, ready: &Ready) -> String {
-        let answered = match self.relaxed {
+        let acknowledged = match self.relaxed {
             false => "always: writes are acknowledged when they are on disk",
             true => "relaxed: writes are acknowledged BEFORE they are on disk",
         };
@@ -176,8 +176,8 @@ impl Screen {
             Flush::Fdatasync => "fdatasync",
         };
         match ready.flush_cost.is_empty() {
-            true => format!("{answered} ({way})"),
-            false => format!("{answered} ({way}, {})", ready.flush_cost),
+            true => format!("{acknowledged} ({way})"),
+            false => format!("{acknowledged} ({way}, {})", ready.flush_cost),
         }
     }
 

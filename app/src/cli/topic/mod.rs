@@ -1,6 +1,6 @@
 //! `chronik-server topic`: list, describe, create, alter, trim and delete topics of a running cluster.
 //!
-//! The output and the names of the flags are an interface. The broker answers a change when it is
+//! The output and the names of the flags are an interface. The broker responds to a change when it is
 //! durable and the partitions accept records.
 
 mod alter;

@@ -1,7 +1,7 @@
 //! `topic trim`: deletes the records before an offset or a time (DeleteRecords, KIP-107).
 //!
 //! The command finds an offset for each partition, shows them, and asks. It sends exactly those offsets, so a record
-//! that arrives while it waits for the answer is never deleted.
+//! that arrives while it waits for the confirmation is never deleted.
 
 use std::collections::BTreeMap;
 

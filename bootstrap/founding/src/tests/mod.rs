@@ -59,7 +59,7 @@ fn naming(node: i32, life: u8, start: u8) -> Config {
     Config { founders: Founders::Named, ..config(node, &[node], life, start) }
 }
 
-/// A view of a directory in which all nodes have answered.
+/// A view of a directory in which all nodes have responded.
 fn view(nodes: &[i32], is_steady: bool) -> Named {
     Named { nodes: set(nodes), count: nodes.len() as u16, is_steady }
 }

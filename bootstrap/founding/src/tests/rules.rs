@@ -12,7 +12,7 @@ use crate::{
 
 const LIST: &[i32] = &[1, 2, 3];
 
-/// Nobody answers at an address.
+/// Nobody responds at an address.
 fn silent(host: &str) -> Gaps {
     Gaps { unknown: vec![format!("no node answers at {host}:9093")], ..Gaps::default() }
 }
@@ -203,7 +203,7 @@ fn nodes_without_a_list_wait_until_all_have_found_the_same() {
     assert_eq!(room.log[&1][0], "Waiting for quorum (need 3/3 nodes)...");
     assert!(room.says(1, "no cluster yet: found [1, 2], 3 nodes are needed"), "{:?}", room.log);
     assert!(room.nodes[&1].status().to_string().contains("2 of 3 nodes found"));
-    // There is an address at which nobody answers: it may be that of a fourth node.
+    // There is an address at which nobody responds: it may be that of a fourth node.
     for node in [1, 2, 3] {
         if node == 3 {
             room.start(guessing(3, 3, 0, 0));
@@ -417,8 +417,8 @@ fn strangers_and_wrong_addresses_are_named() {
     assert_eq!(founding.status().peers[1].2, PeerState::Missing);
     // The address of node 3 leads to node 2.
     let (mut two, _) = Founding::start(config(2, LIST, 0, 0), None).unwrap();
-    let answer = two.receive(founding.message(NodeId(3), Body::Hello)).reply.unwrap();
-    let effects = founding.receive(answer);
+    let response = two.receive(founding.message(NodeId(3), Body::Hello)).reply.unwrap();
+    let effects = founding.receive(response);
     let text = "node 2 responds at the address of node 3";
     assert!(effects.log.iter().any(|line| line.text.contains(text)), "{:?}", effects.log);
     let own = founding.message(NodeId(2), Body::Hello);
@@ -459,7 +459,7 @@ fn lists_that_cannot_work_are_refused() {
 }
 
 #[test]
-fn named_nodes_need_a_steady_view_of_three_that_have_all_answered() {
+fn named_nodes_need_a_steady_view_of_three_that_have_all_responded() {
     let mut room = Room::new();
     LIST.iter().for_each(|node| room.start(naming(*node, 0, 0)));
     let one_is_silent = Named { nodes: set(LIST), count: 4, is_steady: true };

@@ -4,7 +4,7 @@
 //! processes crash anywhere and before and after any write, and disks are lost where that can be
 //! survived. Then everything heals, but for a minority that may stay dead, and one cluster must have
 //! taken in all who are there. Nodes without a list know all addresses, and notice where nobody
-//! answers, as the driver does: if half of them can found a cluster, nothing else prevents a second one.
+//! responds, as the driver does: if half of them can found a cluster, nothing else prevents a second one.
 //!
 //! `CHRONIK_FOUNDING_SEED` replays a seed, `CHRONIK_FOUNDING_RUNS` says how many there are.
 
@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    /// The addresses at which nobody has answered lately.
+    /// The addresses at which nobody has responded lately.
     fn gaps(&self, index: usize) -> Gaps {
         let heard = &self.nodes[index].heard_ms;
         let is_silent = |other: &usize| {

@@ -24,7 +24,7 @@ use crate::observe::traffic::{self, Point, INTERVAL_MS};
 use crate::Console;
 use problems::Problem;
 
-/// For how long all callers get the same answer.
+/// For how long all callers get the same response.
 const SHARED_FOR: Duration = Duration::from_secs(2);
 const CLIENTS_MAX: usize = 10;
 

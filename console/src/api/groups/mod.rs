@@ -102,7 +102,7 @@ pub(crate) async fn describe(call: Call) -> Result<Reply> {
     let mut group = summary(&call, node, &found.summary);
     group["assignor"] = found.assignor.into();
     group["lag_history"] = json!(found.lag_history);
-    group["rebalances"] = found.rebalances.parse().map_err(|_| Error::malformed_answer())?;
+    group["rebalances"] = found.rebalances.parse().map_err(|_| Error::malformed_response())?;
     group["operations"] = call.operations(&operations, Resource::Group, &call.name).into();
     group["notes"] = notes.into();
     Ok(Reply::json(&group))

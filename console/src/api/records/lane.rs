@@ -1,6 +1,6 @@
 //! One partition during one read, and the merge of all of them by time. Pure.
 //!
-//! Forwards, a lane passes an offset only when its record is in the answer or does not match. So
+//! Forwards, a lane passes an offset only when its record is in the response or does not match. So
 //! the next request neither skips nor repeats one. Backwards, it reads ever wider windows, because
 //! compaction and aborted transactions leave offsets without records. It passes a window only when
 //! all of it is scanned. The first window has one offset, so every request makes progress.
@@ -11,15 +11,15 @@ use std::ops::Range;
 use record_text::output::Place;
 use record_text::unread::Unread;
 
-/// Of the records of an answer, unless it has only one. With its other fields, an answer then fits
+/// Of the records of a response, unless it has only one. With its other fields, a response then fits
 /// into the body of a request, so it can be written to a topic as it is.
-pub(crate) const ANSWER_MAX_BYTES: usize = (4 << 20) - (64 << 10);
+pub(crate) const RESPONSE_MAX_BYTES: usize = (4 << 20) - (64 << 10);
 const FIRST_WIDTH: i64 = 1;
 const WIDTH_FACTOR: i64 = 4;
 /// After a window that had records, and no match among them.
 const SEARCH_WIDTH_FACTOR: i64 = 16;
 
-/// A record that may go into the answer.
+/// A record that may go into the response.
 pub(crate) struct Found {
     pub offset: i64,
     pub timestamp_ms: i64,
@@ -40,7 +40,7 @@ pub(crate) struct Scanned {
 /// How much a lane should find next.
 #[derive(Clone, Copy)]
 pub(crate) struct Demand {
-    /// The answer has room for so many more records.
+    /// The response has room for so many more records.
     pub wanted: usize,
     /// Forwards: the lane's share of those.
     pub share: usize,
@@ -58,7 +58,7 @@ pub(crate) struct Lane {
     pub has_failed: bool,
     /// Forwards, the fetched batches from `place` on. Backwards, the earliest ones that were fetched.
     pub held: Option<Unread>,
-    /// In the order in which the answer takes them.
+    /// In the order in which the response takes them.
     ready: VecDeque<Found>,
     window: Option<Window>,
 }
@@ -175,7 +175,7 @@ impl Lane {
         window.earlier.end = next;
     }
 
-    /// Whether it may still find a record that the answer should take before one of this time.
+    /// Whether it may still find a record that the response should take before one of this time.
     fn may_precede(&self, timestamp_ms: i64) -> bool {
         let reached_ms = self.window.as_ref().and_then(|window| window.reached_ms);
         self.is_hungry() && reached_ms.is_none_or(|reached_ms| reached_ms > timestamp_ms)
@@ -197,7 +197,7 @@ pub(crate) fn lag_limit(mut lags: Vec<i64>, total_max: i64) -> Option<i64> {
     None
 }
 
-/// The records of an answer.
+/// The records of a response.
 pub(crate) struct Merge {
     pub records: Vec<Found>,
     limit: usize,
@@ -211,7 +211,7 @@ impl Merge {
 
     /// For how many more records it has room.
     pub(crate) fn wanted(&self) -> usize {
-        if self.bytes < ANSWER_MAX_BYTES {
+        if self.bytes < RESPONSE_MAX_BYTES {
             self.limit - self.records.len()
         } else {
             0
@@ -232,7 +232,7 @@ impl Merge {
                 return;
             }
             self.bytes += found.json.len();
-            if self.bytes <= ANSWER_MAX_BYTES || self.records.is_empty() {
+            if self.bytes <= RESPONSE_MAX_BYTES || self.records.is_empty() {
                 self.records.extend(lanes[at].ready.pop_front());
             }
         }

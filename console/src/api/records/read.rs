@@ -95,7 +95,7 @@ pub(crate) async fn read(call: Call) -> Result<Reply> {
         reading.skip_ahead(max_lag);
     }
     if !reading.is_hungry() {
-        return Ok(reading.answer()?.reply);
+        return Ok(reading.into_page()?.reply);
     }
     // If the limits end every request early, each partition is still the first one at times.
     let first = shard.random() as usize % reading.lanes.len();
@@ -118,7 +118,7 @@ pub(crate) async fn read(call: Call) -> Result<Reply> {
         let fetched = reading.fetch(&call, &topic).await;
         reading = console.aside(move || reading.digest(fetched)).await?;
     }
-    let Page { reply, offsets, lanes } = console.aside(move || reading.answer()).await??;
+    let Page { reply, offsets, lanes } = console.aside(move || reading.into_page()).await??;
     pages::keep(console, continuation(offsets), lanes);
     Ok(reply)
 }
@@ -269,8 +269,8 @@ impl Reading {
         }
         let sending =
             by_leader.iter().map(|(node, lanes)| call.send_to(*node, self.request(topic, lanes)));
-        for (lanes, answer) in by_leader.values().zip(rt::join_all(sending).await) {
-            match answer.and_then(|it| checked(it.error_code, &None).map(|()| it.responses)) {
+        for (lanes, response) in by_leader.values().zip(rt::join_all(sending).await) {
+            match response.and_then(|it| checked(it.error_code, &None).map(|()| it.responses)) {
                 Err(error) => all.extend(lanes.iter().map(|at| (*at, Err(error.clone())))),
                 Ok(topics) => {
                     all.extend(topics.into_iter().flat_map(|it| it.partitions).filter_map(|data| {
@@ -356,7 +356,7 @@ impl Reading {
         }
     }
 
-    fn answer(mut self) -> Result<Page> {
+    fn into_page(mut self) -> Result<Page> {
         self.finish_merge();
         // Without any progress, a caller that just asks again would spin.
         let has_progress = self.scan.records > 0 || !self.merge.records.is_empty();

@@ -15,7 +15,7 @@ use record_text::unread::Unread;
 use serde::Serialize;
 
 use super::decode::{Decoded, Decoding};
-use super::lane::{Demand, Found, Lane, Scanned, ANSWER_MAX_BYTES};
+use super::lane::{Demand, Found, Lane, Scanned, RESPONSE_MAX_BYTES};
 use super::search::Search;
 use crate::error::{Error, Result};
 use crate::http::query::Query;
@@ -119,7 +119,7 @@ impl Scan {
         let (partition, is_backwards, mut found) =
             (lane.partition, lane.is_backwards(), Vec::new());
         let (earlier_bytes, mut first_ms) = (self.bytes, None);
-        let kept_max_bytes = self.kept_bytes + ANSWER_MAX_BYTES;
+        let kept_max_bytes = self.kept_bytes + RESPONSE_MAX_BYTES;
         let outcome = unread.visit(&mut lane.place, &mut |record| {
             let has_enough = found.len() >= demand.share || self.kept_bytes >= kept_max_bytes;
             if self.is_exhausted() || (has_enough && !is_backwards) {

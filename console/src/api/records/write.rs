@@ -2,7 +2,7 @@
 //!
 //! A plain request has one batch for each partition, which is stored whole or not at all. Printed
 //! records may exceed one batch, so they fill several, and a partition stops at its first failure.
-//! The producer is not idempotent, so nothing is sent twice. The answer tells apart what is
+//! The producer is not idempotent, so nothing is sent twice. The response tells apart what is
 //! written, what is certainly not, and what may be.
 
 use std::collections::BTreeMap;
@@ -66,7 +66,7 @@ pub(crate) async fn write(call: Call) -> Result<Reply> {
         let sent = rt::join_all(sending).await.into_iter().flatten();
         outcomes.extend(sent.map(|(number, outcome)| ((round, number), outcome)));
     }
-    call.console.aside(move || answer(&places, &outcomes)).await
+    call.console.aside(move || response(&places, &outcomes)).await
 }
 
 fn pack(
@@ -154,10 +154,10 @@ async fn send(
 ) -> Vec<(i32, Result<i64>)> {
     let numbers = Vec::from_iter(batches.iter().map(|it| it.0));
     let request = client::produce::request(("", topic.id.0), batches, TIMEOUT_MS);
-    let answer = call.send_to(node, request).await.and_then(|answer| only(answer.responses));
+    let response = call.send_to(node, request).await.and_then(|response| only(response.responses));
     let outcome = |number: i32| {
-        let all = &answer.as_ref().map_err(Error::clone)?.partition_responses;
-        let own = all.iter().find(|it| it.index == number).ok_or_else(Error::malformed_answer)?;
+        let all = &response.as_ref().map_err(Error::clone)?.partition_responses;
+        let own = all.iter().find(|it| it.index == number).ok_or_else(Error::malformed_response)?;
         let reason = own.record_errors.first().and_then(|it| {
             let (index, why) = (index_of(number, it.batch_index)?, &it.batch_index_error_message);
             Some(format!("Record {}: {}", index + 1, why.as_deref()?).into())
@@ -167,7 +167,7 @@ async fn send(
     numbers.into_iter().map(|number| (number, outcome(number))).collect()
 }
 
-fn answer(places: &[(Slot, i32)], outcomes: &Outcomes) -> Reply {
+fn response(places: &[(Slot, i32)], outcomes: &Outcomes) -> Reply {
     let results = Value::from_iter(places.iter().map(|(slot @ (_, number), place)| {
         let (offset, outcome, error) = match &outcomes[slot] {
             Ok(first) => (Some(first + i64::from(*place)), "written", None),

@@ -1,6 +1,6 @@
 //! Users, ACLs and quotas.
 //!
-//! Kafka's requests do all the work, and any node answers them.
+//! Kafka's requests do all the work, and any node responds to them.
 
 pub(super) mod acls;
 pub(super) mod quotas;

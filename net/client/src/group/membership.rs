@@ -33,7 +33,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the leader looks for new partitions.
 const METADATA_INTERVAL: Duration = Duration::from_secs(10);
-/// The coordinator answers a join when all members have joined. Java's may take five minutes.
+/// The coordinator responds to a join when all members have joined. Java's may take five minutes.
 const JOIN_LIMIT: Duration = Duration::from_secs(310);
 /// How long the last commit is retried, while somebody waits for the member to end.
 const LAST_RETRY_LIMIT: Duration = Duration::from_secs(10);
@@ -121,8 +121,8 @@ impl Membership {
             .with_group_id(self.coordinator.group_id.clone())
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone());
-        let answer = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
-        self.coordinator.check(answer.error_code)?;
+        let response = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
+        self.coordinator.check(response.error_code)?;
         let now = self.metadata.shard().now();
         if now < self.settled_until {
             self.settled_until = now + SESSION_TIMEOUT;
@@ -196,9 +196,9 @@ impl Membership {
             .with_protocol_type(Some(text(PROTOCOL_TYPE)))
             .with_protocol_name(joined.protocol_name)
             .with_assignments(assignments);
-        let answer = self.coordinator.send(&request, JOIN_LIMIT).await?;
-        self.coordinator.check(answer.error_code)?;
-        let share = assignor::read_assignment(&answer.assignment).ok_or_else(|| {
+        let response = self.coordinator.send(&request, JOIN_LIMIT).await?;
+        self.coordinator.check(response.error_code)?;
+        let share = assignor::read_assignment(&response.assignment).ok_or_else(|| {
             let message = "its leader has sent a malformed assignment";
             explained(self.coordinator.what(), ErrorCode::InvalidRequest, message)
         })?;
@@ -267,10 +267,10 @@ impl Membership {
             .with_group_id(self.coordinator.group_id.clone())
             .with_topics(Some(topics.into_iter().map(wanted).collect()))
             .with_require_stable(true);
-        let answer = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
-        self.coordinator.check(answer.error_code)?;
+        let response = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
+        self.coordinator.check(response.error_code)?;
         let mut offsets = Offsets::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             for partition in topic.partitions {
                 self.coordinator.check(partition.error_code)?;
                 if partition.committed_offset >= 0 {
@@ -308,8 +308,8 @@ impl Membership {
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone())
             .with_topics(grouped(offsets).into_iter().map(topic).collect());
-        let answer = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
-        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.try_for_each(|partition| self.coordinator.check(partition.error_code))?;
         self.uncommitted.clear();
         Ok(())

@@ -1,6 +1,6 @@
 //! A service without a broker, behind real connections in a simulated world.
 //!
-//! `Produce` is answered after `timeout_ms`, `Fetch` after `max_wait_ms`. The service records the
+//! `Produce` gets a response after `timeout_ms`, `Fetch` after `max_wait_ms`. The service records the
 //! start and end of every request, so that tests can check which ones overlapped.
 
 use std::cell::{Cell, RefCell};
@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_net::client::{Client, ClientError};
 use chronik_net::{
-    Answer, HttpAnswer, HttpRequest, Limits, LocalFuture, Network, Request, RequestKind,
+    HttpRequest, HttpResponse, Limits, LocalFuture, Network, Request, RequestKind, Response,
     ResponseKind, Service,
 };
 use kafka_protocol::messages::{
@@ -27,7 +27,7 @@ pub struct Recorder {
     pub events: RefCell<Vec<String>>,
     pub software: RefCell<Option<chronik_net::Software>>,
     pub running: Cell<usize>,
-    /// If set, the body of the next answer to a Fetch.
+    /// If set, the body of the next response to a Fetch.
     pub fetched: Cell<Option<Vec<Bytes>>>,
 }
 
@@ -43,7 +43,7 @@ impl Drop for Running {
 struct RecorderService(Rc<Recorder>);
 
 impl Service for RecorderService {
-    fn call(&self, request: Request) -> LocalFuture<Answer> {
+    fn call(&self, request: Request) -> LocalFuture<Response> {
         let recorder = Rc::clone(&self.0);
         Box::pin(async move {
             let name = format!("{:?} {}", request.api_key, request.correlation_id);
@@ -57,31 +57,31 @@ impl Service for RecorderService {
                         wait(produce.timeout_ms).await;
                     }
                     match (produce.acks, produce.transactional_id) {
-                        (0, Some(_)) => Answer::Close { reason: "an acks=0 Produce failed" },
-                        (0, None) => Answer::None,
-                        _ => Answer::Message(ResponseKind::Produce(ProduceResponse::default())),
+                        (0, Some(_)) => Response::Close { reason: "an acks=0 Produce failed" },
+                        (0, None) => Response::None,
+                        _ => Response::Message(ResponseKind::Produce(ProduceResponse::default())),
                     }
                 }
                 RequestKind::Fetch(fetch) => {
                     wait(fetch.max_wait_ms).await;
                     match recorder.fetched.take() {
-                        Some(body) => Answer::Encoded(body),
-                        None => Answer::Message(ResponseKind::Fetch(FetchResponse::default())),
+                        Some(body) => Response::Encoded(body),
+                        None => Response::Message(ResponseKind::Fetch(FetchResponse::default())),
                     }
                 }
                 RequestKind::ApiVersions(_) => {
                     recorder.software.replace(request.context.software.borrow().clone());
                     let keys = chronik_net::api_versions::api_versions();
-                    let answer = ApiVersionsResponse::default().with_api_keys(keys);
-                    Answer::Message(ResponseKind::ApiVersions(answer))
+                    let response = ApiVersionsResponse::default().with_api_keys(keys);
+                    Response::Message(ResponseKind::ApiVersions(response))
                 }
                 RequestKind::Metadata(metadata) => match metadata.topics {
-                    // An answer in version 0, without brokers or topics.
+                    // A response in version 0, without brokers or topics.
                     Some(_) if request.version == 0 => {
                         let four = || Bytes::from_static(&[0; 4]);
-                        Answer::Encoded(vec![four(), Bytes::new(), four()])
+                        Response::Encoded(vec![four(), Bytes::new(), four()])
                     }
-                    _ => Answer::Message(ResponseKind::Metadata(MetadataResponse::default())),
+                    _ => Response::Message(ResponseKind::Metadata(MetadataResponse::default())),
                 },
                 other => panic!("the tests send no {other:?}"),
             }
@@ -92,10 +92,10 @@ impl Service for RecorderService {
         &self,
         request: HttpRequest,
         _: chronik_net::service::Proofs,
-    ) -> LocalFuture<HttpAnswer> {
+    ) -> LocalFuture<HttpResponse> {
         Box::pin(async move {
             let HttpRequest { method, path, query, body, .. } = request;
-            HttpAnswer::text(200, format!("{method} {path} {query} {}", body.len()))
+            HttpResponse::text(200, format!("{method} {path} {query} {}", body.len()))
         })
     }
 }

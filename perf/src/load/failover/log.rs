@@ -54,8 +54,8 @@ fn fetch(shared: &Shared, partition: usize, offset: i64) -> Result<Bytes, PerfEr
     let leader = leader.ok_or_else(|| PerfError::Late(format!("{partition} has no leader")))?;
     let request = requests::fetch(&shared.topic, partition as i32, offset, FETCH_BYTES_MAX);
     let request = request.with_max_wait_ms(100).with_min_bytes(1).with_max_bytes(FETCH_BYTES_MAX);
-    let answer = Connection::open(&leader)?.call(&request, FETCH_VERSION)?;
-    let found = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+    let response = Connection::open(&leader)?.call(&request, FETCH_VERSION)?;
+    let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
     let found = found.ok_or(PerfError::Malformed("Fetch"))?;
     accepted(format_args!("reading partition {partition}"), found.error_code)?;
     Ok(found.records.unwrap_or_default())

@@ -1,4 +1,4 @@
-//! Where the leaders are, as the brokers that still answer tell it. All producers share it, so that a
+//! Where the leaders are, as the brokers that still respond tell it. All producers share it, so that a
 //! cluster in trouble is not asked by each of them.
 
 use std::sync::Mutex;
@@ -9,7 +9,7 @@ use crate::load::clock::Clock;
 use crate::load::leaders::Leaders;
 
 /// A broker that accepts a connection and says nothing must not hold everybody up.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Routes {
     brokers: Vec<String>,
@@ -38,9 +38,9 @@ impl Routes {
             let broker = &self.brokers[known.questions % self.brokers.len()];
             known.questions += 1;
             known.asked_ns = clock.now_ns();
-            let answer = Connection::open_for(broker, ANSWER_LIMIT)
+            let response = Connection::open_for(broker, RESPONSE_LIMIT)
                 .and_then(|mut open| Leaders::ask(&mut open, &self.topics, self.partitions));
-            known.leaders = answer.ok();
+            known.leaders = response.ok();
         }
         known.leaders.as_ref()?.address(partition).map(str::to_owned)
     }

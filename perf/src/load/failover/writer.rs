@@ -30,7 +30,7 @@ const TRY_AGAIN: Duration = Duration::from_millis(10);
 /// After this time without a response, the producer begins to ask whether the leader has changed.
 const PATIENCE: Duration = Duration::from_millis(250);
 /// Longer than a broker may take to say that a request has timed out.
-const ANSWER_LIMIT: Duration = Duration::from_secs(35);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(35);
 
 /// What one producer saw.
 #[derive(Default)]
@@ -142,7 +142,7 @@ impl Writer {
         Ok(None)
     }
 
-    /// A leader that is cut off may not answer for long, so the producer leaves it once another is named.
+    /// A leader that is cut off may not respond for long, so the producer leaves it once another is named.
     fn await_response(&self, sent_ns: u64, now_ns: u64) -> Result<Next, PerfError> {
         let waited = Duration::from_nanos(now_ns - sent_ns);
         if waited < PATIENCE {
@@ -151,7 +151,7 @@ impl Writer {
         let Shared { routes, clock, .. } = &*self.shared;
         let interval_ns = TRY_AGAIN.as_nanos() as u64;
         let named = routes.leader(self.partition, now_ns.saturating_sub(interval_ns), clock);
-        if waited > ANSWER_LIMIT || named.is_some_and(|named| named != self.leader) {
+        if waited > RESPONSE_LIMIT || named.is_some_and(|named| named != self.leader) {
             return Err(PerfError::io("waiting for a response")(ErrorKind::TimedOut.into()));
         }
         Ok(Next::WaitUntil(clock.now_ns() + interval_ns))
@@ -214,7 +214,7 @@ impl Client for Writer {
     }
 }
 
-/// Whether a producer tries again after such an answer.
+/// Whether a producer tries again after such a response.
 fn is_passing(code: ErrorCode) -> bool {
     use ErrorCode::*;
     matches!(

@@ -184,7 +184,7 @@ fn kill(
     Ok([killed_ms, started_ms, now_ms()])
 }
 
-/// The age of the last consistent point that any node knows, for every tenth of a second. A slow answer makes it older.
+/// The age of the last consistent point that any node knows, for every tenth of a second. A slow response makes it older.
 fn watch_age(nodes: &[String], stop: &AtomicBool) -> Vec<(i64, i64)> {
     let newest = || nodes.iter().filter_map(|node| consistent_ms(node)).max().unwrap_or(0);
     let (mut ages, mut at_ms, mut point_ms) = (Vec::new(), now_ms(), newest());
@@ -201,8 +201,8 @@ fn watch_age(nodes: &[String], stop: &AtomicBool) -> Vec<(i64, i64)> {
 }
 
 fn consistent_ms(broker: &str) -> Option<i64> {
-    let answer = metrics::get(broker, "/backup/status").ok()?;
-    let status = serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?;
+    let response = metrics::get(broker, "/backup/status").ok()?;
+    let status = serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()?;
     number(&status, "/consistent/time_ms").map(|ms| ms as i64)
 }
 

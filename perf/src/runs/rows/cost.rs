@@ -46,7 +46,7 @@ pub(crate) fn produce_and_fetch(turn: &mut Turn<'_>) -> Result<Figures, PerfErro
     measure(turn, &Load { partitions: 1, flags: "--in-flight 1 --consumers 1", start: alone })
 }
 
-/// Node 1 leads the first partition of a cluster, and waits for node 3 before it answers.
+/// Node 1 leads the first partition of a cluster, and waits for node 3 before it responds.
 pub(crate) fn follower(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let flags = "--in-flight 1 --replicas 3 --config min.insync.replicas=3";
     measure(turn, &Load { partitions: 1, flags, start: last_of_three })

@@ -75,12 +75,12 @@ fn commit(broker: &str, count: u64) -> Result<(Vec<Duration>, Vec<Duration>), Pe
             .with_transactional_id(Some(requests::text(name)));
         let begin = Instant::now();
         loop {
-            let answers = connection
+            let responses = connection
                 .call(&produce, 12)?
                 .responses
                 .into_iter()
                 .flat_map(|topic| topic.partition_responses);
-            let code = answers.map(|it| it.error_code).find(|code| *code != 0).unwrap_or(0);
+            let code = responses.map(|it| it.error_code).find(|code| *code != 0).unwrap_or(0);
             if code != net::ErrorCode::ConcurrentTransactions.code()
                 || begin.elapsed().as_secs() > 10
             {
@@ -159,7 +159,9 @@ pub(super) fn start_compaction(broker: &str, topic: &'static str) -> Result<Inst
     let request =
         requests::set_config((requests::TOPIC_RESOURCE, topic), "cleanup.policy", "compact");
     let begin = Instant::now();
-    let answers = Connection::open(broker)?.call(&request, 1)?.responses;
-    answers.iter().try_for_each(|answer| accepted("cleanup.policy=compact", answer.error_code))?;
+    let responses = Connection::open(broker)?.call(&request, 1)?.responses;
+    responses
+        .iter()
+        .try_for_each(|response| accepted("cleanup.policy=compact", response.error_code))?;
     Ok(begin)
 }

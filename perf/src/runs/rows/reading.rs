@@ -80,7 +80,7 @@ pub(crate) fn fan_out(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-/// Sixteen readers, who are never at the end: answers as large as a client takes by default, of
+/// Sixteen readers, who are never at the end: responses as large as a client takes by default, of
 /// what has just been written.
 fn full_speed(
     turn: &mut Turn<'_>,

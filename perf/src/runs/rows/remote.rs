@@ -1,4 +1,4 @@
-//! Reads of records that only the bucket has, from a store that answers after 50 ms.
+//! Reads of records that only the bucket has, from a store that responds after 50 ms.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -111,8 +111,8 @@ fn read_until(
     let mut bytes = 0;
     while offset < end && Instant::now() < deadline {
         let request = requests::fetch(TOPIC, 0, offset, 1 << 20);
-        let answer = connection.call(&request.with_max_wait_ms(500).with_min_bytes(1), 12)?;
-        let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
+        let response = connection.call(&request.with_max_wait_ms(500).with_min_bytes(1), 12)?;
+        let partition = response.responses.first().and_then(|topic| topic.partitions.first());
         let partition = partition.ok_or(PerfError::Malformed("Fetch"))?;
         accepted("a remote read", partition.error_code)?;
         let mut records = partition.records.as_deref().unwrap_or_default();
@@ -127,7 +127,7 @@ fn read_until(
 
 /// The first offset that is on the disk.
 fn local_start(broker: &str) -> Result<i64, PerfError> {
-    let answer = Connection::open(broker)?.call(&requests::list_offsets(TOPIC, &[0], -4), 8)?;
-    let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+    let response = Connection::open(broker)?.call(&requests::list_offsets(TOPIC, &[0], -4), 8)?;
+    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(partition.ok_or(PerfError::Malformed("ListOffsets"))?.offset)
 }

@@ -55,7 +55,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// Brokers have removed the files of their topics when they have been quiet for so long.
 const REST: Duration = Duration::from_millis(700);
 
-/// Each of the many producers has its answer before its next record is due, so no record waits in a
+/// Each of the many producers has its response before its next record is due, so no record waits in a
 /// client. The one producer always has five requests in flight, and its records wait for a free place.
 pub(crate) fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let sites = warm_sites(turn)?;

@@ -70,7 +70,7 @@ fn over(
             .collect();
         let report = turn.loadgen(&broker.address(), &flags)?;
         figures.insert(format!("{count}_per_s"), wanted(&report, "/produced/records_per_s")?);
-        // A broker that falls far behind the rate answers nothing that was due in the time measured.
+        // A broker that falls far behind the rate responds to nothing that was due in the time measured.
         for (name, path) in
             [("p50_us", "/produced/latency/p50_us"), ("p99_us", "/produced/latency/p99_us")]
         {

@@ -20,7 +20,7 @@ const CLIENTS_HOST: &str = "10.77.0.254";
 
 pub struct Links {
     process: Child,
-    answers: BufReader<ChildStdout>,
+    responses: BufReader<ChildStdout>,
     /// The paths of the namespaces of sites 1, 2, …
     namespaces: Vec<String>,
     /// The namespace to which this thread returns.
@@ -43,9 +43,9 @@ impl Links {
         command.args(["--net", "python3", "-c", PROGRAM, CLIENTS_HOST]).args(hosts);
         let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut process = process.map_err(PerfError::io("starting the links"))?;
-        let answers = BufReader::new(process.stdout.take().expect("it is piped"));
-        let mut links = Links { process, answers, namespaces: Vec::new(), home };
-        links.namespaces = links.answer()?.split_whitespace().map(str::to_owned).collect();
+        let responses = BufReader::new(process.stdout.take().expect("it is piped"));
+        let mut links = Links { process, responses, namespaces: Vec::new(), home };
+        links.namespaces = links.read_response()?.split_whitespace().map(str::to_owned).collect();
         enter(&open(&format!("/proc/{}/ns/net", links.process.id()))?)?;
         Ok(links)
     }
@@ -75,20 +75,20 @@ impl Links {
 
     /// The bytes of all packets that one site has passed to another.
     pub(crate) fn passed_bytes(&mut self, from: i32, to: i32) -> Result<u64, PerfError> {
-        let answer = self.order(&format!("bytes {from} {to}"))?;
-        answer.trim().parse().map_err(|_| PerfError::Malformed("a command to the links"))
+        let response = self.order(&format!("bytes {from} {to}"))?;
+        response.trim().parse().map_err(|_| PerfError::Malformed("a command to the links"))
     }
 
     fn order(&mut self, line: &str) -> Result<String, PerfError> {
         let input = self.process.stdin.as_mut().expect("it is piped");
         let sent = input.write_all(format!("{line}\n").as_bytes());
         sent.map_err(PerfError::io("a command to the links"))?;
-        self.answer()
+        self.read_response()
     }
 
-    fn answer(&mut self) -> Result<String, PerfError> {
+    fn read_response(&mut self) -> Result<String, PerfError> {
         let mut line = String::new();
-        match self.answers.read_line(&mut line).map_err(PerfError::io("the links"))? {
+        match self.responses.read_line(&mut line).map_err(PerfError::io("the links"))? {
             0 => Err(PerfError::Unfit(
                 "the links have ended, and have said why above; they need python3 and ip".into(),
             )),

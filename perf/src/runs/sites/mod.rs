@@ -94,10 +94,11 @@ impl Sites {
     pub(crate) fn create_in_fra(&self, name: &str) -> Result<(), PerfError> {
         let topic = requests::placed_topic(name, PARTITIONS as i32, &[FRA, AMS, LON]);
         let request = requests::create_topics([topic], 60_000);
-        let answer = Connection::open(&self.address(FRA))?.call(&request, CREATE_TOPICS_VERSION)?;
-        answer.topics.iter().try_for_each(|it| accepted("creating a topic", it.error_code))?;
+        let response =
+            Connection::open(&self.address(FRA))?.call(&request, CREATE_TOPICS_VERSION)?;
+        response.topics.iter().try_for_each(|it| accepted("creating a topic", it.error_code))?;
         self.wait_until_fra_leads(name)?;
-        // The topic exists, so this only waits until its leaders answer.
+        // The topic exists, so this only waits until its leaders respond.
         topics::create(&self.address(FRA), &[name.to_owned()], PARTITIONS, 3, &[]).map(drop)
     }
 
@@ -116,7 +117,7 @@ impl Sites {
     }
 
     /// Starts a stream of numbered records. It never asks for leaders in the site that will be lost,
-    /// where the answer could be stale.
+    /// where the response could be stale.
     pub(crate) fn stream(&self, topic: &str, rate: f64, lost: i32) -> Result<Stream, PerfError> {
         let asked = others(lost).map(|node| self.address(node)).collect();
         let stream = Stream::start(asked, topic, PARTITIONS, rate)?;
@@ -179,9 +180,10 @@ impl Sites {
     /// Sets a configuration for the whole cluster.
     fn set_default(&self, name: &'static str, value: &'static str) -> Result<(), PerfError> {
         let request = requests::set_config(requests::ALL_BROKERS, name, value);
-        let answer = Connection::open(&self.address(FRA))?.call(&request, ALTER_CONFIGS_VERSION)?;
+        let response =
+            Connection::open(&self.address(FRA))?.call(&request, ALTER_CONFIGS_VERSION)?;
         let what = format!("setting {name} for the cluster");
-        answer.responses.iter().try_for_each(|it| accepted(&what, it.error_code))
+        response.responses.iter().try_for_each(|it| accepted(&what, it.error_code))
     }
 }
 

@@ -112,9 +112,9 @@ impl Group {
     }
 
     /// The archive has read the entries from `from` on, or has failed to.
-    pub(crate) fn fetched(&mut self, from: Index, answer: Result<Vec<ArchivedEntry>, String>) {
+    pub(crate) fn fetched(&mut self, from: Index, response: Result<Vec<ArchivedEntry>, String>) {
         let Some(waiting) = self.fetches.under_way.remove(&from) else { return };
-        match answer.and_then(|entries| self.checked(from, entries)) {
+        match response.and_then(|entries| self.checked(from, entries)) {
             Ok(entries) => {
                 let bytes = entries.iter().map(|entry| entry.payload.len() as u64).sum();
                 self.fetches.read.extend(entries.last().map(|last| (last.index, bytes)));
@@ -158,12 +158,13 @@ impl Group {
     }
 
     /// The archive has read the terms of its entries, or has failed to.
-    pub(crate) fn terms_read(&mut self, answer: Result<Vec<(Term, Index)>, String>) {
+    pub(crate) fn terms_read(&mut self, response: Result<Vec<(Term, Index)>, String>) {
         self.fetches.reads_terms = false;
-        let completed = answer.and_then(|terms| match self.raw.mut_store().complete_terms(terms) {
-            true => Ok(()),
-            false => Err("they do not lead up to those of the checkpoint".to_owned()),
-        });
+        let completed =
+            response.and_then(|terms| match self.raw.mut_store().complete_terms(terms) {
+                true => Ok(()),
+                false => Err("they do not lead up to those of the checkpoint".to_owned()),
+            });
         if let Err(reason) = completed {
             tracing::warn!(owner = %self.owner, reason, "cannot read the terms of old entries");
         }

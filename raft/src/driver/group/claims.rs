@@ -9,7 +9,7 @@ use wal::{Index, ReplicaId, Term};
 
 use super::Group;
 
-/// What a leader knows when a read begins. Only answers to later questions confirm it.
+/// What a leader knows when a read begins. Only responses to later questions confirm it.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim {
     pub leader: ReplicaId,

@@ -99,12 +99,12 @@ impl Group {
     }
 
     /// The archive has the data of the snapshot at `index`, or cannot get it.
-    pub(crate) fn taken_over(&mut self, index: Index, answer: Result<Bytes, String>) {
+    pub(crate) fn taken_over(&mut self, index: Index, response: Result<Bytes, String>) {
         let Some(install) = &mut self.install else { return };
         if install.metadata.index != index.0 || !matches!(install.state, State::Fetching) {
             return;
         }
-        match answer {
+        match response {
             Ok(application) => install.state = State::Prepared(application),
             Err(reason) => {
                 tracing::warn!(owner = %self.owner, %index, reason, "cannot take over a snapshot");
@@ -203,11 +203,11 @@ impl Group {
 
     /// Lets raft-rs offer a snapshot again if a follower needs one and its response says that it is
     /// not taking one over.
-    pub(super) fn watch_offer(&mut self, answer: &Message) {
-        let progress = self.raw.raft.prs().get(answer.from);
+    pub(super) fn watch_offer(&mut self, response: &Message) {
+        let progress = self.raw.raft.prs().get(response.from);
         let waits = progress.is_some_and(|progress| progress.state == ProgressState::Snapshot);
-        if waits && answer.index == 0 {
-            self.raw.report_snapshot(answer.from, SnapshotStatus::Failure);
+        if waits && response.index == 0 {
+            self.raw.report_snapshot(response.from, SnapshotStatus::Failure);
         }
     }
 }

@@ -52,7 +52,7 @@ impl Group {
             && others().all(|(_, progress)| knows(progress) || !has(progress))
     }
 
-    /// The commit index for answers to a leader, which take it as a promise: this replica has all membership
+    /// The commit index for responses to a leader, which take it as a promise: this replica has all membership
     /// changes up to there on disk, and knows after a restart that they are committed.
     pub(super) fn with_changes_durable(&self, commit: u64) -> u64 {
         let applied = Index(self.raw.raft.raft_log.applied);

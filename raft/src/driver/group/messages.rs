@@ -6,7 +6,7 @@
 //! - Votes and acknowledgements of entries are promises: they are sent when everything that the
 //!   group has written before them is durable.
 //! - All other messages of followers and candidates are sent as soon as their term is durable. So
-//!   heartbeats are usually answered at once, and a slow disk causes no election.
+//!   heartbeats usually get a response at once, and a slow disk causes no election.
 
 use bytes::Bytes;
 use raft_rs::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -190,11 +190,11 @@ impl Group {
             }
             _ => {}
         }
-        let is_answer = matches!(
+        let is_response = matches!(
             message.msg_type(),
             MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
         );
-        if is_answer {
+        if is_response {
             message.commit = self.with_changes_durable(message.commit);
         }
     }

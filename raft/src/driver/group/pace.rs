@@ -76,7 +76,7 @@ impl Group {
             load.in_flight_bytes += self.in_flight(other);
             load.archived_bytes += self.archived(other);
             of_all = of_all.min(Index(other.matched));
-            // A follower that does not answer, or lacks older entries, must not keep payloads in memory
+            // A follower that does not respond, or lacks older entries, must not keep payloads in memory
             // for as long as it is away: each is a slice of a frame, and keeps the memory that several
             // frames share. It is sent them from the log later.
             if other.state == ProgressState::Replicate && Index(other.next_idx) > checkpoint {

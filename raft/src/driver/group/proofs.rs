@@ -59,7 +59,7 @@ impl Group {
                 log.term(index).ok().filter(|own| term != 0 && ![0, term].contains(own))
             })
         };
-        // Nobody has elected a sole voter, so it is the one that has forgotten. It sees that in the answer.
+        // Nobody has elected a sole voter, so it is the one that has forgotten. It sees that in the response.
         let replaced = || replaced().filter(|_| self.membership().voters != [append.from]);
         let term = other.map(|(term, _)| term).or_else(replaced)?;
         Some(Damage::Diverged { term: Term(term) })

@@ -1,20 +1,20 @@
 //! Reads that must not be stale (ReadIndex).
 //!
-//! A leader may have been replaced without knowing it. Before it answers a read, it asks a majority
+//! A leader may have been replaced without knowing it. Before it responds to a read, it asks a majority
 //! whether it still leads. One round serves all reads that wait when it begins; later reads wait
-//! for the next round. A sole voter answers at once. A leader that has not committed an entry of
+//! for the next round. A sole voter responds at once. A leader that has not committed an entry of
 //! its own term does not know the commit index yet, so the round waits for that entry. Never does:
-//! answer before the machine has received all entries up to the index in the answer.
+//! respond before the machine has received all entries up to the index in the response.
 
 use raft_rs::{ReadState, StateRole};
 use rt::local::oneshot::{Receiver, Sender};
 use wal::Index;
 
 use super::Group;
-use crate::driver::effects::{Answer, Effects};
+use crate::driver::effects::{Effects, Response};
 use crate::driver::ReadError;
 
-/// The reads of a group that are not answered yet.
+/// The reads of a group that have no response yet.
 #[derive(Default)]
 pub(super) struct Reads {
     /// Reads that wait for the next round.
@@ -36,9 +36,9 @@ struct Round {
 
 impl Group {
     /// Asks for the index that a read must reflect. The machine has received all entries up to that
-    /// index when the answer comes.
+    /// index when the response comes.
     pub(crate) fn read_index(&mut self) -> Receiver<Result<Index, ReadError>> {
-        let (asker, answer) = rt::oneshot();
+        let (asker, response) = rt::oneshot();
         let raft = &self.raw.raft;
         if !self.leads() {
             let _ = asker.send(Err(self.not_leader()));
@@ -49,7 +49,7 @@ impl Group {
         } else {
             self.reads.waiting.push(asker);
         }
-        answer
+        response
     }
 
     pub(crate) fn is_read(&self) -> bool {
@@ -80,21 +80,21 @@ impl Group {
         }
     }
 
-    /// Answers the reads whose index is applied, or all of them if the leadership is lost.
-    pub(super) fn answer_reads(&mut self, effects: &mut Effects) {
+    /// Responds to the reads whose index is applied, or all of them if the leadership is lost.
+    pub(super) fn respond_to_reads(&mut self, effects: &mut Effects) {
         let term = self.raw.raft.term;
         let lost = !self.leads() || self.reads.round.as_ref().is_some_and(|r| r.term != term);
         if lost {
             let error = self.not_leader();
             let round = self.reads.round.take().map(|round| round.askers).unwrap_or_default();
             let askers = round.into_iter().chain(std::mem::take(&mut self.reads.waiting));
-            effects.answers.extend(askers.map(|asker| Answer::Read(asker, Err(error))));
+            effects.responses.extend(askers.map(|asker| Response::Read(asker, Err(error))));
             return;
         }
         let applied = Index(self.raw.raft.raft_log.applied);
         let is_done = |round: &mut Round| round.index.is_some_and(|index| index <= applied);
         if let Some(Round { askers, .. }) = self.reads.round.take_if(is_done) {
-            effects.answers.extend(askers.into_iter().map(|a| Answer::Read(a, Ok(applied))));
+            effects.responses.extend(askers.into_iter().map(|a| Response::Read(a, Ok(applied))));
         }
     }
 

@@ -122,10 +122,10 @@ impl Group {
             if !turn.waits {
                 return PointerTo { edges, durable, arrived: true };
             }
-            let (told, answer) = rt::oneshot();
+            let (told, response) = rt::oneshot();
             let awaited = Awaited { owner: self.owner, index, payload: durable, told };
             turn.effects.payloads.push(awaited);
-            PointerTo { edges, durable: answer, arrived: false }
+            PointerTo { edges, durable: response, arrived: false }
         });
         let beside = match &pointer {
             Some(pointer) => pointer.edges.len(),

@@ -10,7 +10,7 @@
 //! [`crate::driver::Driver::wake_all`] whenever a connection from another node has ended: everything that
 //! node has offered or accepted is void then, since it may have lost it.
 //!
-//! A leader does not rest while a replica does not answer, unless the node of that replica is known to be
+//! A leader does not rest while a replica does not respond, unless the node of that replica is known to be
 //! down. It needs a majority that has accepted: no other replica can be elected without one of them, which
 //! would tell this leader first.
 
@@ -127,7 +127,7 @@ impl Group {
     }
 
     /// The last messages of a replica that is about to end. The followers of a leader, which may rest although
-    /// it does not, elect another one. The leader of a resting follower sees that it does not answer.
+    /// it does not, elect another one. The leader of a resting follower sees that it does not respond.
     pub(crate) fn farewell(&self) -> Vec<Outgoing> {
         let (is_leader, leader) = (self.is_leader(), self.raw.raft.leader_id);
         let others = self.others().map(|(id, _)| id);
@@ -210,11 +210,11 @@ impl Group {
                 self.rest.accepted.push(from);
                 if self.is_accepted() {
                     self.rests = self.is_settled();
-                    // Others may ask meanwhile who answers.
+                    // Others may ask meanwhile who responds.
                     let accepted = &self.rest.accepted;
                     let all = self.raw.raft.mut_prs().iter_mut();
-                    let answering = all.filter(|(id, _)| accepted.contains(id));
-                    answering.for_each(|(_, progress)| progress.recent_active = true);
+                    let responding = all.filter(|(id, _)| accepted.contains(id));
+                    responding.for_each(|(_, progress)| progress.recent_active = true);
                 }
                 true
             }

@@ -1,4 +1,4 @@
-//! Lets another replica lead while the disk of the leader does not answer.
+//! Lets another replica lead while the disk of the leader does not respond.
 //!
 //! The leader's own entries would not become durable, and its heartbeats would prevent an election.
 //! So it asks the most advanced follower to take over. Meanwhile it refuses proposals, and sends

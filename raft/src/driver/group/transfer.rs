@@ -8,7 +8,7 @@ use rt::local::oneshot::{Receiver, Sender};
 use wal::{ReplicaId, Term};
 
 use super::Group;
-use crate::driver::effects::{Answer, Effects};
+use crate::driver::effects::{Effects, Response};
 use crate::driver::TransferError;
 
 /// A transfer in progress.
@@ -58,6 +58,8 @@ impl Group {
             }
         };
         let transfer = self.transfer.take();
-        effects.answers.extend(transfer.map(|transfer| Answer::Transfer(transfer.told, outcome)));
+        effects
+            .responses
+            .extend(transfer.map(|transfer| Response::Transfer(transfer.told, outcome)));
     }
 }

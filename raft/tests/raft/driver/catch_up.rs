@@ -39,7 +39,7 @@ fn beat(net: &mut Net) {
 #[test]
 fn a_checkpoint_may_pass_entries_of_a_message_that_is_not_sent_yet() {
     let mut net = one_behind(DriverOptions::default());
-    // Node 3 answers a heartbeat and then rejects an append, so raft-rs creates one from entry 7
+    // Node 3 responds to a heartbeat and then rejects an append, so raft-rs creates one from entry 7
     // on.
     net.tick(1);
     net.tick(1);

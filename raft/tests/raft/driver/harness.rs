@@ -2,7 +2,7 @@
 //!
 //! A node is a driver, a journal, an archive and the machine of its group. Its fault model: a frame
 //! becomes durable only when the test says so, in order. A crash loses all frames that are not
-//! durable, and all memory. The archive keeps entries below checkpoints, and answers when the test
+//! durable, and all memory. The archive keeps entries below checkpoints, and responds when the test
 //! says so. Links keep the order of messages, and lose messages only where the test says so. Every
 //! message is encoded and decoded by the transport.
 
@@ -14,8 +14,8 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use chronik_raft::driver::{
-    Answer, Broken, Call, Driver, DriverOptions, Effects, Fetch, Journal, JournalError, Opened,
-    Outgoing, OutgoingPayload, Placed, TakeOver, TermsFetch,
+    Broken, Call, Driver, DriverOptions, Effects, Fetch, Journal, JournalError, Opened, Outgoing,
+    OutgoingPayload, Placed, Response, TakeOver, TermsFetch,
 };
 use chronik_raft::eraftpb::{Message, MessageType};
 use chronik_raft::{
@@ -392,9 +392,9 @@ impl Archive for Shelf {
 const START: (Index, Term) = (Index(5), Term(5));
 
 /// The output of a future that is ready at once.
-fn answer_of<T>(mut future: impl Future<Output = T> + Unpin) -> T {
+fn response_of<T>(mut future: impl Future<Output = T> + Unpin) -> T {
     match std::pin::Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(answer) => answer,
+        Poll::Ready(response) => response,
         Poll::Pending => panic!("this future must be ready at once"),
     }
 }
@@ -405,7 +405,7 @@ pub struct Node {
     pub journal: MemoryJournal,
     pub machine: Rc<RefCell<Recorder>>,
     archive: Rc<Shelf>,
-    /// Reads of the archive that are not answered yet.
+    /// Reads of the archive that have no response yet.
     fetches: VecDeque<Fetch>,
     terms: VecDeque<TermsFetch>,
     take_overs: VecDeque<TakeOver>,
@@ -521,7 +521,7 @@ impl Net {
     fn effects(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).expect("a node of the test");
         let written = std::mem::take(&mut node.journal.trace);
-        let Effects { calls, messages, payloads, fetches, terms, take_overs, answers } =
+        let Effects { calls, messages, payloads, fetches, terms, take_overs, responses } =
             node.driver.take_effects();
         assert!(payloads.is_empty(), "the groups of this test have no staging area");
         node.fetches.extend(fetches);
@@ -534,7 +534,7 @@ impl Net {
             }
             call.make(&machine);
         }
-        answers.into_iter().for_each(Answer::give);
+        responses.into_iter().for_each(Response::give);
         let told = std::mem::take(&mut node.machine.borrow_mut().trace);
         self.trace.extend(written.into_iter().map(|line| format!("{id} writes {line}")));
         self.trace.extend(told.into_iter().map(|line| format!("{id} {line}")));
@@ -566,26 +566,26 @@ impl Net {
         true
     }
 
-    /// Whether the archive of a node has a request to answer.
+    /// Whether the archive of a node has a pending request.
     pub fn is_asked(&mut self, id: u64) -> bool {
         !self.node(id).fetches.is_empty()
     }
 
-    /// Lets the archive of a node answer its oldest request. `false` if there is none.
-    pub fn answer(&mut self, id: u64) -> bool {
+    /// Lets the archive of a node respond to its oldest request. `false` if there is none.
+    pub fn respond(&mut self, id: u64) -> bool {
         let node = self.node(id);
         if let Some(TermsFetch { owner, terms }) = node.terms.pop_front() {
-            node.driver.terms_read(owner, answer_of(terms));
+            node.driver.terms_read(owner, response_of(terms));
             self.trace.push(format!("{id} reads terms"));
             return true;
         }
         if let Some(TakeOver { owner, index, prepared }) = node.take_overs.pop_front() {
-            node.driver.taken_over(owner, index, answer_of(prepared));
+            node.driver.taken_over(owner, index, response_of(prepared));
             self.trace.push(format!("{id} has prepared a snapshot at {index}"));
             return true;
         }
         let Some(Fetch { owner, from, entries }) = node.fetches.pop_front() else { return false };
-        node.driver.fetched(owner, from, answer_of(entries));
+        node.driver.fetched(owner, from, response_of(entries));
         self.trace.push(format!("{id} reads back from {from}"));
         true
     }
@@ -644,7 +644,7 @@ impl Net {
                     self.turn(id);
                     idle = false;
                 }
-                idle &= !self.sync(id) && !self.answer(id);
+                idle &= !self.sync(id) && !self.respond(id);
             }
             while self.deliver() {
                 idle = false;

@@ -1,4 +1,4 @@
-//! Reads that must not be stale, and transfers of leadership: who gets which answer, and when.
+//! Reads that must not be stale, and transfers of leadership: who gets which response, and when.
 
 use std::future::Future;
 use std::pin::pin;
@@ -31,10 +31,10 @@ fn led_by_one() -> Net {
     net
 }
 
-/// The answer, if there is one yet.
-fn answer<T>(receiver: &mut Receiver<T>) -> Option<T> {
+/// The response, if there is one yet.
+fn response<T>(receiver: &mut Receiver<T>) -> Option<T> {
     match pin!(receiver).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(answer) => Some(answer.expect("every request is answered")),
+        Poll::Ready(response) => Some(response.expect("every request is answered")),
         Poll::Pending => None,
     }
 }
@@ -44,14 +44,14 @@ fn read(net: &mut Net, id: u64) -> Receiver<Result<Index, ReadError>> {
 }
 
 #[test]
-fn a_sole_voter_answers_reads_once_it_knows_the_commit_index() {
+fn a_sole_voter_responds_to_reads_once_it_knows_the_commit_index() {
     let mut net = net_of(&[1]);
     let mut early = read(&mut net, 1);
-    assert_eq!(answer(&mut early), Some(Err(ReadError::NotLeader { leader: None })));
+    assert_eq!(response(&mut early), Some(Err(ReadError::NotLeader { leader: None })));
     net.settle();
     net.propose(1, "a").expect("it leads");
     net.settle();
-    assert_eq!(answer(&mut read(&mut net, 1)), Some(Ok(Index(7))));
+    assert_eq!(response(&mut read(&mut net, 1)), Some(Ok(Index(7))));
 }
 
 #[test]
@@ -61,13 +61,13 @@ fn one_round_serves_all_reads_that_wait_for_it() {
     let (mut first, mut second) = (read(&mut net, 1), read(&mut net, 1));
     net.turn(1);
     let mut third = read(&mut net, 1);
-    assert_eq!((answer(&mut first), answer(&mut second)), (None, None));
+    assert_eq!((response(&mut first), response(&mut second)), (None, None));
     let asked = |net: &Net| net.trace.iter().filter(|line| line.contains("1->2 Heart")).count();
     assert_eq!(asked(&net), 1);
     net.settle();
-    assert_eq!(answer(&mut first), Some(Ok(Index(6))));
-    assert_eq!(answer(&mut second), Some(Ok(Index(6))));
-    assert_eq!(answer(&mut third), Some(Ok(Index(6))));
+    assert_eq!(response(&mut first), Some(Ok(Index(6))));
+    assert_eq!(response(&mut second), Some(Ok(Index(6))));
+    assert_eq!(response(&mut third), Some(Ok(Index(6))));
     assert_eq!(asked(&net), 2, "a later read waits for the next round");
 }
 
@@ -89,9 +89,9 @@ fn a_read_reflects_all_entries_committed_before_it() {
         (1..=3).for_each(|id| net.turn(id));
         while net.deliver() {}
     }
-    assert_eq!(answer(&mut read), None, "the leader's machine has not received entry 7");
+    assert_eq!(response(&mut read), None, "the leader's machine has not received entry 7");
     net.settle();
-    assert_eq!(answer(&mut read), Some(Ok(Index(7))));
+    assert_eq!(response(&mut read), Some(Ok(Index(7))));
 }
 
 #[test]
@@ -103,17 +103,17 @@ fn lost_messages_are_repeated_and_a_lost_leadership_is_an_error() {
     net.tick(1);
     net.tick(1);
     net.settle();
-    assert_eq!(answer(&mut lost), Some(Ok(Index(6))));
+    assert_eq!(response(&mut lost), Some(Ok(Index(6))));
 
     net.isolated = vec![1];
     let mut stale = read(&mut net, 1);
     net.settle();
-    assert_eq!(answer(&mut stale), None);
+    assert_eq!(response(&mut stale), None);
     for _ in 0..40 {
         (1..=3).for_each(|id| net.tick(id));
         net.settle();
     }
-    assert_eq!(answer(&mut stale), Some(Err(ReadError::NotLeader { leader: None })));
+    assert_eq!(response(&mut stale), Some(Err(ReadError::NotLeader { leader: None })));
     net.isolated.clear();
     net.tick(2);
     for _ in 0..40 {
@@ -122,14 +122,14 @@ fn lost_messages_are_repeated_and_a_lost_leadership_is_an_error() {
     }
     let leader = net.leader().map(ReplicaId);
     assert!(leader.is_some_and(|leader| leader != ReplicaId(1)));
-    assert_eq!(answer(&mut read(&mut net, 1)), Some(Err(ReadError::NotLeader { leader })));
+    assert_eq!(response(&mut read(&mut net, 1)), Some(Err(ReadError::NotLeader { leader })));
     let nowhere = net.node(1).driver.read_index(GroupId(9));
-    assert_eq!(answer(&mut { nowhere }), Some(Err(ReadError::UnknownGroup)));
+    assert_eq!(response(&mut { nowhere }), Some(Err(ReadError::UnknownGroup)));
 }
 
 /// A new leader does not know the commit index before it has committed an entry of its own term.
 #[test]
-fn a_new_leader_answers_when_it_has_committed_in_its_term() {
+fn a_new_leader_responds_when_it_has_committed_in_its_term() {
     let mut net = led_by_one();
     net.propose(1, "a").expect("it leads");
     net.turn(1);
@@ -155,9 +155,9 @@ fn a_new_leader_answers_when_it_has_committed_in_its_term() {
     }
     let mut read = read(&mut net, 2);
     net.turn(2);
-    assert_eq!(answer(&mut read), None);
+    assert_eq!(response(&mut read), None);
     net.settle();
-    let index = answer(&mut read).expect("it has committed").expect("it leads");
+    let index = response(&mut read).expect("it has committed").expect("it leads");
     assert!(index >= Index(8), "{index}");
     assert!(net.committed_texts(2).contains(&(Index(7), "a".to_string())));
 }
@@ -170,21 +170,21 @@ fn a_transfer_reports_its_outcome() {
     let mut given = transfer(&mut net, 1, 2).expect("it leads");
     assert!(matches!(transfer(&mut net, 1, 3), Err(TransferError::UnderWay)));
     net.settle();
-    assert_eq!((answer(&mut given), net.leader()), (Some(Ok(())), Some(2)));
+    assert_eq!((response(&mut given), net.leader()), (Some(Ok(())), Some(2)));
     assert!(matches!(transfer(&mut net, 1, 2), Err(TransferError::Refused(_))));
     assert!(matches!(transfer(&mut net, 2, 9), Err(TransferError::NoVoter(ReplicaId(9)))));
     let mut own = transfer(&mut net, 2, 2).expect("it leads");
-    assert_eq!(answer(&mut own), Some(Ok(())));
+    assert_eq!(response(&mut own), Some(Ok(())));
 
     net.isolated = vec![3];
     let mut in_vain = transfer(&mut net, 2, 3).expect("it is a voter");
     net.settle();
-    assert_eq!(answer(&mut in_vain), None);
+    assert_eq!(response(&mut in_vain), None);
     for _ in 0..10 {
         net.tick(2);
         net.settle();
     }
-    assert_eq!(answer(&mut in_vain), Some(Err(TransferError::TimedOut)));
+    assert_eq!(response(&mut in_vain), Some(Err(TransferError::TimedOut)));
     net.propose(2, "a").expect("it still leads");
 }
 

@@ -1,4 +1,4 @@
-//! Limits in bytes, and leaders whose disks do not answer.
+//! Limits in bytes, and leaders whose disks do not respond.
 
 use super::harness::{Net, GROUP};
 use chronik_raft::driver::{DriverOptions, MembershipStep, ProposeError};

@@ -78,7 +78,7 @@ impl Run {
                 self.net.forget_before(node, Index(last.0.saturating_sub(back)));
             }
             101..=102 => {
-                self.net.answer(node);
+                self.net.respond(node);
             }
             103..=105 => self.change_membership(node),
             106..=111 if !self.late_messages => {}

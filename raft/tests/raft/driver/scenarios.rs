@@ -57,9 +57,9 @@ fn run(text: &str) -> String {
         let commands: Vec<&str> =
             input.lines().filter(|line| !line.starts_with('#') && !line.is_empty()).collect();
         for command in &commands {
-            let answer = execute(&mut net, command);
+            let response = execute(&mut net, command);
             output.append(&mut net.trace);
-            output.extend(answer);
+            output.extend(response);
         }
         output.extend(net.violations.drain(..).map(|violation| format!("VIOLATION {violation}")));
         if commands.is_empty() {
@@ -108,7 +108,7 @@ fn execute(net: &mut Net, command: &str) -> Option<String> {
         "tick" => (0..number(2)).for_each(|_| net.tick(number(1))),
         "crash" => return Some(crash(net, number(1))),
         "checkpoint" => net.checkpoint(number(1), Index(number(2))),
-        "answer" => return (!net.answer(number(1))).then(|| "no request to the archive".into()),
+        "answer" => return (!net.respond(number(1))).then(|| "no request to the archive".into()),
         "remove" => {
             let node = net.node(number(1));
             node.driver.remove(&mut node.journal, owner(number(1))).expect("written");

@@ -118,7 +118,7 @@ fn a_read_that_retention_overtakes_becomes_an_offer() {
     net.tick(1);
     net.turn(1);
     assert!(!has(&net, "1->3 Snapshot"), "{:#?}", net.trace);
-    assert!(net.answer(1));
+    assert!(net.respond(1));
     net.turn(1);
     assert!(has(&net, "1->3 Snapshot"), "{:#?}", net.trace);
     beat(&mut net, 6);
@@ -151,7 +151,7 @@ fn the_power_may_fail_at_any_moment() {
                 1 | 4 => _ = net.deliver(),
                 2 => net.turn(3),
                 3 => _ = net.sync(3),
-                _ => _ = net.answer(3),
+                _ => _ = net.respond(3),
             }
             if step % 12 == 0 {
                 net.tick(1);

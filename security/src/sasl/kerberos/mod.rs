@@ -113,9 +113,9 @@ impl Exchange {
             };
         }
         if !self.context.is_established() {
-            let answer = self.context.accept(&self.service.credentials, token)?;
-            if !answer.is_empty() || !self.context.is_established() {
-                return Ok(Progress::Continue(self, answer));
+            let response = self.context.accept(&self.service.credentials, token)?;
+            if !response.is_empty() || !self.context.is_established() {
+                return Ok(Progress::Continue(self, response));
             }
         }
         let offer = self.context.sign(&NO_LAYER)?;

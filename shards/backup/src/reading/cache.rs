@@ -18,7 +18,7 @@ use crate::Error;
 
 /// For how long an unused part keeps its room.
 const PROTECTION: Duration = Duration::from_secs(3);
-/// For how long a failed load is the answer.
+/// For how long a failed load is the response.
 const FAILURE_KEPT: Duration = Duration::from_secs(1);
 /// How often a reader without room looks whether a protection has ended.
 const ROOM_CHECK: Duration = Duration::from_millis(250);

@@ -2,15 +2,15 @@
 //! machine of both group protocols and of committed offsets. It belongs to the shard that
 //! leads the partition.
 //!
-//! **Events** take the time as an argument and return their answer: [`Coordinator::heartbeat`],
+//! **Events** take the time as an argument and return their response: [`Coordinator::heartbeat`],
 //! [`leave`](Coordinator::leave), [`commit`](Coordinator::commit), the deletions, and
 //! [`tick`](Coordinator::tick), which the owner calls at the time
 //! [`next_alarm`](Coordinator::next_alarm). [`join`](Coordinator::join) and
-//! [`sync`](Coordinator::sync) may wait: they are answered under their token. **Actions** are
+//! [`sync`](Coordinator::sync) may wait: they get their responses under their token. **Actions** are
 //! collected: after every event the owner takes them with
 //! [`take_output`](Coordinator::take_output). **Getters** change nothing.
 //!
-//! State changes when the event happens, before its records are in the log. So no answer may be
+//! State changes when the event happens, before its records are in the log. So no response may be
 //! sent before all records that were output until then are committed; and if an append fails, the
 //! owner drops the coordinator and loads another from the log. Loading:
 //! [`replay`](Coordinator::replay) each record, then [`loaded`](Coordinator::loaded) once. The
@@ -52,7 +52,7 @@ pub struct GroupsConfig {
     pub initial_rebalance_delay: Duration,
     /// `group.max.size`
     pub max_size: usize,
-    /// How long a new member may wait for its first answer. Until then it has no id for heartbeats,
+    /// How long a new member may wait for its first response. Until then it has no id for heartbeats,
     /// so nobody can tell whether it still waits.
     pub new_member_timeout: Duration,
     /// `offset.metadata.max.bytes`, counted like Kafka in UTF-16 units.
@@ -271,7 +271,7 @@ impl Coordinator {
         self.history.set_client_reason(Some(reason));
     }
 
-    /// Returns the records to append and the answers to send since the last call.
+    /// Returns the records to append and the responses to send since the last call.
     pub(crate) fn take_output(&mut self) -> Output {
         self.history.set_client_reason(None);
         self.count();
@@ -292,13 +292,13 @@ impl Coordinator {
 
     pub(crate) fn join(&mut self, now: Now, token: Token, request: Join) {
         if let Err(error) = self.check_join(&request) {
-            let answer = JoinAnswer::error(&request.member_id, error);
-            return self.out.answers.push(Answer::Join(token, answer));
+            let response = JoinResponse::error(&request.member_id, error);
+            return self.out.responses.push(Response::Join(token, response));
         }
         let is_unknown = request.member_id.is_empty();
         if !is_unknown && !self.groups.contains_key(request.group.as_str()) {
-            let answer = JoinAnswer::error(&request.member_id, GroupError::UnknownMemberId);
-            return self.out.answers.push(Answer::Join(token, answer));
+            let response = JoinResponse::error(&request.member_id, GroupError::UnknownMemberId);
+            return self.out.responses.push(Response::Join(token, response));
         }
         let id = request.group.clone();
         self.group_or_new(&id);
@@ -335,7 +335,7 @@ impl Coordinator {
                 None => GroupError::UnknownMemberId,
             },
         };
-        self.out.answers.push(Answer::Sync(token, SyncAnswer::error(error)));
+        self.out.responses.push(Response::Sync(token, SyncResponse::error(error)));
     }
 
     pub(crate) fn heartbeat(&mut self, now: Now, request: &Heartbeat) -> Result<(), GroupError> {

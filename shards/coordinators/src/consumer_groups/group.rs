@@ -71,7 +71,7 @@ pub(super) struct Member {
     pub(super) session_timeout: Duration,
     pub(super) protocols: Vec<(String, Bytes)>,
     pub(super) assignment: Bytes,
-    /// Its first join has not been answered, so it has no id for heartbeats yet.
+    /// Its first join has had no response, so it has no id for heartbeats yet.
     pub(super) is_new: bool,
     /// It knows the generation and has not sent SyncGroup yet.
     pub(super) must_sync: bool,
@@ -298,7 +298,7 @@ impl Group {
         assert!(before.is_none(), "member ids are unique");
     }
 
-    /// Removes a member. The caller must cancel its alarm and answer its waiting requests.
+    /// Removes a member. The caller must cancel its alarm and respond to its waiting requests.
     pub(super) fn remove(&mut self, member_id: &str) -> Option<Member> {
         let (_, id, member) = self.members.shift_remove_full(member_id)?;
         self.joins -= usize::from(member.join.is_some());

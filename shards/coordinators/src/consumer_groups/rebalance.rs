@@ -2,8 +2,8 @@
 //! returning members, and static members that return with a new id (KIP-62, KIP-345, KIP-394,
 //! KIP-814). Part of the coordinator; pure.
 //!
-//! Departures from Kafka: a join that the same member repeats on another connection is answered
-//! with REBALANCE_IN_PROGRESS (Kafka never answers it); a static member that stayed silent through
+//! Departures from Kafka: a join that the same member repeats on another connection gets a response
+//! with REBALANCE_IN_PROGRESS (Kafka never responds to it); a static member that stayed silent through
 //! a rebalance is kept until its session ends, and not dropped for missing the sync; the size of
 //! the protocols that a group keeps of its members is limited, and a member that exceeds it is
 //! refused with GROUP_MAX_SIZE_REACHED (Kafka accepts it, and fails when it stores the group).
@@ -51,7 +51,7 @@ impl Turn<'_> {
     }
 
     fn refuse_join(&mut self, token: Token, member_id: &str, error: GroupError) {
-        self.out.answers.push(Answer::Join(token, JoinAnswer::error(member_id, error)));
+        self.out.responses.push(Response::Join(token, JoinResponse::error(member_id, error)));
     }
 
     /// Whether the group has too many members. During a rebalance only members that have joined
@@ -164,11 +164,11 @@ impl Turn<'_> {
         self.because(why, Some(&request.member_id));
     }
 
-    /// Answers with the current generation again.
+    /// Responds with the current generation again.
     fn join_again(&mut self, token: Token, member_id: &Rc<str>) {
-        let answer = self.joined(member_id);
+        let response = self.joined(member_id);
         self.heard_from(member_id);
-        self.out.answers.push(Answer::Join(token, answer));
+        self.out.responses.push(Response::Join(token, response));
     }
 
     fn add_member(&mut self, token: Token, request: Join, member_id: Rc<str>) {
@@ -206,7 +206,7 @@ impl Turn<'_> {
     }
 
     /// KIP-345: the instance id is known, but the client has no member id. It replaces the previous
-    /// member, and requests that wait under the old id are answered with FENCED_INSTANCE_ID.
+    /// member, and requests that wait under the old id get a response with FENCED_INSTANCE_ID.
     fn join_returning_static(
         &mut self,
         token: Token,
@@ -226,8 +226,8 @@ impl Turn<'_> {
             self.refuse_join(token, old_id, GroupError::FencedInstanceId);
         }
         if let Some(token) = sync {
-            let answer = SyncAnswer::error(GroupError::FencedInstanceId);
-            self.out.answers.push(Answer::Sync(token, answer));
+            let response = SyncResponse::error(GroupError::FencedInstanceId);
+            self.out.responses.push(Response::Sync(token, response));
         }
         self.update_member(token, request, &new_id);
         self.heard_from(&new_id);
@@ -235,14 +235,14 @@ impl Turn<'_> {
             State::Stable if self.group.elect_protocol() == self.group.protocol => {
                 self.store();
                 self.group.end_join(&new_id);
-                let mut answer = self.joined(&new_id);
+                let mut response = self.joined(&new_id);
                 if can_skip_assignment {
-                    answer.skip_assignment = self.group.is_leader(&new_id);
+                    response.skip_assignment = self.group.is_leader(&new_id);
                 } else {
-                    answer.members.clear();
-                    answer.leader = was_leader.map(|id| id.to_string()).unwrap_or_default();
+                    response.members.clear();
+                    response.leader = was_leader.map(|id| id.to_string()).unwrap_or_default();
                 }
-                self.out.answers.push(Answer::Join(token, answer));
+                self.out.responses.push(Response::Join(token, response));
             }
             // The leader is computing an assignment, which would contain the old id.
             _ => {
@@ -343,21 +343,21 @@ impl Turn<'_> {
             member.is_new = false;
             member.must_sync = true;
             self.heard_from(&member_id);
-            let answer = self.joined(&member_id);
-            self.out.answers.push(Answer::Join(token, answer));
+            let response = self.joined(&member_id);
+            self.out.responses.push(Response::Join(token, response));
         }
         let due = self.now.mono + self.group.rebalance_timeout();
         let key = || AlarmKey::Sync(self.group.id.clone());
         self.alarms.set(&mut self.group.sync_alarm, due, key);
     }
 
-    /// The answer that tells this member the current generation.
-    fn joined(&self, member_id: &str) -> JoinAnswer {
+    /// The response that tells this member the current generation.
+    fn joined(&self, member_id: &str) -> JoinResponse {
         let members = match self.group.is_leader(member_id) {
             true => self.group.joined_members(),
             false => Vec::new(),
         };
-        JoinAnswer {
+        JoinResponse {
             error: None,
             generation: self.group.generation,
             protocol_type: self.group.protocol_type.clone(),

@@ -4,9 +4,9 @@
 //!
 //! The broker calls [`Coordinators::lead`] when this shard becomes the leader of a partition, with
 //! the partition's log as an [`CoordinatorLog`], and [`Coordinators::cease`] when it is not the leader
-//! any more. A request is answered only after all records that the coordinator wrote until then are
+//! any more. A request gets a response only after all records that the coordinator wrote until then are
 //! committed. So a client never sees state that could be lost, and offsets never go back. While a
-//! partition is being loaded, requests to its groups are answered with
+//! partition is being loaded, requests to its groups get a response with
 //! COORDINATOR_LOAD_IN_PROGRESS; when leadership is lost, with NOT_COORDINATOR. If the log refuses
 //! a batch for any other reason, the coordinator is loaded again from the log.
 //!
@@ -24,7 +24,7 @@ use net::builder::Marker;
 use net::holders::Holder;
 use rt::Shard;
 
-use super::consumer_protocol::{Catalog, ConsumerAnswer, ConsumerDescription, ConsumerHeartbeat};
+use super::consumer_protocol::{Catalog, ConsumerDescription, ConsumerHeartbeat, ConsumerResponse};
 use super::coordinator::{Coordinator, GroupsConfig};
 use super::overview::{Overview, Portrait};
 use super::types::*;
@@ -181,25 +181,25 @@ impl Coordinators {
         .await
     }
 
-    pub async fn join(&self, partition: i32, request: Join) -> JoinAnswer {
-        let answer = match self.groups_of(partition) {
+    pub async fn join(&self, partition: i32, request: Join) -> JoinResponse {
+        let response = match self.groups_of(partition) {
             Ok(groups) => groups.join(request).await,
             Err(error) => Err(error),
         };
-        answer.unwrap_or_else(|error| JoinAnswer::error("", error))
+        response.unwrap_or_else(|error| JoinResponse::error("", error))
     }
 
-    pub async fn sync(&self, partition: i32, request: Sync) -> SyncAnswer {
+    pub async fn sync(&self, partition: i32, request: Sync) -> SyncResponse {
         let group = request.group.clone();
-        let answer = match self.groups_of(partition) {
+        let response = match self.groups_of(partition) {
             Ok(groups) => groups.sync(request).await,
             Err(error) => Err(error),
         };
-        let answer = answer.unwrap_or_else(SyncAnswer::error);
-        if let Some(error @ GroupError::GroupTooLarge) = answer.error {
+        let response = response.unwrap_or_else(SyncResponse::error);
+        if let Some(error @ GroupError::GroupTooLarge) = response.error {
             tracing::warn!(group, "the assignment of a consumer group was refused: {error}");
         }
-        answer
+        response
     }
 
     pub async fn heartbeat(&self, partition: i32, request: Heartbeat) -> Result<(), GroupError> {
@@ -306,7 +306,7 @@ impl Coordinators {
         &self,
         partition: i32,
         request: ConsumerHeartbeat,
-    ) -> Result<ConsumerAnswer, GroupError> {
+    ) -> Result<ConsumerResponse, GroupError> {
         let groups = self.groups_of(partition)?;
         if groups.journal.is_behind() {
             groups.event_now(|coordinator, now| coordinator.heartbeat_refused(now, &request));

@@ -51,7 +51,7 @@ impl Turn<'_> {
     }
 
     fn refuse_sync(&mut self, token: Token, error: GroupError) {
-        self.out.answers.push(Answer::Sync(token, SyncAnswer::error(error)));
+        self.out.responses.push(Response::Sync(token, SyncResponse::error(error)));
     }
 
     fn has_synced(&mut self, member_id: &str) {
@@ -62,13 +62,13 @@ impl Turn<'_> {
     }
 
     fn tell_assignment(&mut self, token: Token, member_id: &str) {
-        let answer = SyncAnswer {
+        let response = SyncResponse {
             error: None,
             protocol_type: self.group.protocol_type.clone(),
             protocol: self.group.protocol.clone(),
             assignment: self.group.members()[member_id].assignment.clone(),
         };
-        self.out.answers.push(Answer::Sync(token, answer));
+        self.out.responses.push(Response::Sync(token, response));
     }
 
     /// The leader has sent the assignment. Members that are not in it get an empty one.
@@ -179,14 +179,14 @@ impl Turn<'_> {
         self.remove_member(member_id);
     }
 
-    /// Removes a member and answers its waiting requests. The caller continues the rebalance.
+    /// Removes a member and responds to its waiting requests. The caller continues the rebalance.
     pub(super) fn remove_member(&mut self, member_id: &str) {
         let Some(mut member) = self.group.remove(member_id) else { return };
         self.alarms.cancel(&mut member.session);
         let (join, sync) = member.waiting();
         if let Some(token) = join {
-            let answer = JoinAnswer::error("", GroupError::UnknownMemberId);
-            self.out.answers.push(Answer::Join(token, answer));
+            let response = JoinResponse::error("", GroupError::UnknownMemberId);
+            self.out.responses.push(Response::Join(token, response));
         }
         if let Some(token) = sync {
             self.refuse_sync(token, GroupError::UnknownMemberId);

@@ -1,4 +1,4 @@
-//! The requests, answers and errors of a coordinator, independent of protocol versions. All of it
+//! The requests, responses and errors of a coordinator, independent of protocol versions. All of it
 //! is `Send`, since a request may arrive on another shard than the group's.
 
 use bytes::Bytes;
@@ -115,7 +115,7 @@ pub struct Join {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinAnswer {
+pub struct JoinResponse {
     pub error: Option<GroupError>,
     /// -1 with an error.
     pub generation: i32,
@@ -135,9 +135,9 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-impl JoinAnswer {
-    pub fn error(member_id: &str, error: GroupError) -> JoinAnswer {
-        JoinAnswer {
+impl JoinResponse {
+    pub fn error(member_id: &str, error: GroupError) -> JoinResponse {
+        JoinResponse {
             error: Some(error),
             generation: -1,
             protocol_type: None,
@@ -164,17 +164,17 @@ pub struct Sync {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SyncAnswer {
+pub struct SyncResponse {
     pub error: Option<GroupError>,
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
     pub assignment: Bytes,
 }
 
-impl SyncAnswer {
-    pub fn error(error: GroupError) -> SyncAnswer {
+impl SyncResponse {
+    pub fn error(error: GroupError) -> SyncResponse {
         let assignment = Bytes::new();
-        SyncAnswer { error: Some(error), protocol_type: None, protocol: None, assignment }
+        SyncResponse { error: Some(error), protocol_type: None, protocol: None, assignment }
     }
 }
 
@@ -271,18 +271,18 @@ pub struct Listing {
     pub state: &'static str,
 }
 
-/// An answer to a waiting request.
+/// A response to a waiting request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
-    Join(Token, JoinAnswer),
-    Sync(Token, SyncAnswer),
+pub enum Response {
+    Join(Token, JoinResponse),
+    Sync(Token, SyncResponse),
 }
 
 /// The results of events. The owner must append the records in this order, after all earlier ones.
-/// The answers, and also the return value of the event, may be sent only when all records so far
+/// The responses, and also the return value of the event, may be sent only when all records so far
 /// are committed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Output {
     pub records: Vec<Record>,
-    pub answers: Vec<Answer>,
+    pub responses: Vec<Response>,
 }

@@ -2,7 +2,7 @@
 //!
 //! Events: `init`, `add`, `end`, `time_out`, `marked`, `complete`, `expire`, `evict_idle_ids`, and those of `recovery`. After
 //! each one the owner takes `records` for the log, and `decided` to write markers once these records are
-//! committed. State changes before its record is in the log, so every answer must wait for that too.
+//! committed. State changes before its record is in the log, so every response must wait for that too.
 //!
 //! An event that lacks a new producer id changes nothing and fails with `Unavailable`. The owner then
 //! sets `spare_id` and repeats it.
@@ -83,7 +83,7 @@ impl Coordinator {
         allowance.admits(bytes, claimant).then_some(()).ok_or(TransactionError::NodeIsFull)
     }
 
-    /// Asked only beyond the limit, because the answer takes a lock that all shards share.
+    /// Asked only beyond the limit, because the check takes a lock that all shards share.
     fn has_small_user(&self, id: &str) -> bool {
         let allowance = self.kept.allowance();
         allowance.used() > allowance.max() && self.idle.holds_little(self.idle.origin(id).user)

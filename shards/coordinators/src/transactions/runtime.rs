@@ -1,6 +1,6 @@
 //! The transaction coordinators of one shard: loading, requests, timers and markers.
 //!
-//! Every answer waits until the state on which it rests is committed. An answer without a record of
+//! Every response waits until the state on which it rests is committed. A response without a record of
 //! its own also waits until a majority has confirmed the leader: a replaced coordinator could end a
 //! producer with a wrong error, or admit a write to a transaction that has ended.
 

@@ -285,8 +285,8 @@ impl PartitionInner {
     async fn one_batch(&self, base: Offset) -> Result<Bytes, ReadError> {
         let up_to = self.state.borrow().next_offset;
         let request = ReadRequest { from: base, up_to, max_bytes: 0, at_least_one: true };
-        let answer = self.read_from(request, Slices::Batches).await?;
-        answer.batches.into_iter().next().ok_or(ReadError::Damaged {
+        let response = self.read_from(request, Slices::Batches).await?;
+        response.batches.into_iter().next().ok_or(ReadError::Damaged {
             base_offset: base,
             position: Position(0),
             offset: base,

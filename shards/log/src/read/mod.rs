@@ -50,8 +50,8 @@ pub struct ReadRequest {
 
 /// The result of a read.
 #[derive(Debug, Clone, Default)]
-pub struct ReadAnswer {
-    /// Whole batches in order, ready for a Fetch answer.
+pub struct ReadResponse {
+    /// Whole batches in order, ready for a Fetch response.
     pub batches: Vec<Bytes>,
     /// Their length together.
     pub bytes: u64,
@@ -136,18 +136,22 @@ pub enum Damage {
 impl PartitionLog {
     /// Reads whole batches, from the one that contains `from` on. Empty when there is nothing
     /// below `up_to`, or no room for the first batch. It verifies cached batches too.
-    pub async fn read(&self, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
+    pub async fn read(&self, request: ReadRequest) -> Result<ReadResponse, ReadError> {
         self.read_as(request, Slices::Batches).await
     }
 
     /// As [`Self::read`], but a slice may hold several batches, so that many short ones are sent
     /// as fast as a long one. Control batches and batches without records have their own slices.
     /// It is for consumers, and does not verify the checksums of cached batches again.
-    pub async fn read_joined(&self, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
+    pub async fn read_joined(&self, request: ReadRequest) -> Result<ReadResponse, ReadError> {
         self.read_as(request, Slices::Joined).await
     }
 
-    async fn read_as(&self, request: ReadRequest, slices: Slices) -> Result<ReadAnswer, ReadError> {
+    async fn read_as(
+        &self,
+        request: ReadRequest,
+        slices: Slices,
+    ) -> Result<ReadResponse, ReadError> {
         let _reading = self.inner.readers.acquire(1).await;
         let inner = &*self.inner;
         {
@@ -161,11 +165,11 @@ impl PartitionLog {
                 return Err(ReadError::OutOfRange { asked: request.from, log_start, log_end });
             }
         }
-        let answer = inner.read_from(request, slices).await;
+        let response = inner.read_from(request, slices).await;
         if inner.removed.get() {
             return Err(ReadError::Removed);
         }
-        if matches!(answer, Err(ReadError::Damaged { .. })) {
+        if matches!(response, Err(ReadError::Damaged { .. })) {
             // Retention may have deleted the segment during the read.
             let (log_start, log_end) = (self.log_start(), self.log_end());
             if request.from < log_start {
@@ -173,7 +177,7 @@ impl PartitionLog {
             }
             inner.context.count(|stats| stats.damaged_reads += 1);
         }
-        answer
+        response
     }
 
     /// Whether the tail holds `offset`, or the chunks hold about `bytes` bytes from there, or the
@@ -227,25 +231,25 @@ impl PartitionInner {
         &self,
         request: ReadRequest,
         slices: Slices,
-    ) -> Result<ReadAnswer, ReadError> {
-        let mut answer = ReadAnswer { next_offset: request.from, ..ReadAnswer::default() };
+    ) -> Result<ReadResponse, ReadError> {
+        let mut response = ReadResponse { next_offset: request.from, ..ReadResponse::default() };
         loop {
             let bound = ReadBound {
                 limit: request.up_to,
-                max_bytes: request.max_bytes.saturating_sub(answer.bytes),
-                at_least_one: request.at_least_one && answer.batches.is_empty(),
+                max_bytes: request.max_bytes.saturating_sub(response.bytes),
+                at_least_one: request.at_least_one && response.batches.is_empty(),
                 slices,
             };
-            let at = answer.next_offset;
+            let at = response.next_offset;
             let source = self.state.borrow().source(at, bound);
             let room = bound.max_bytes > 0 || bound.at_least_one;
             match source {
-                Source::End => return Ok(answer),
-                _ if !room => return Ok(answer),
+                Source::End => return Ok(response),
+                _ if !room => return Ok(response),
                 Source::Memory(batches, next) => {
                     let bytes: u64 = batches.iter().map(|batch| batch.len() as u64).sum();
                     self.context.count(|stats| stats.read_cache_bytes += bytes);
-                    answer.take(batches, bytes, next);
+                    response.take(batches, bytes, next);
                 }
                 Source::Corrupt(base_offset) if self.evict_corrupt(base_offset) => {}
                 Source::Corrupt(_) => return Err(wal_error(at, "it has no copy".to_owned())),
@@ -264,7 +268,7 @@ impl PartitionInner {
                         batch.verify(&bytes).map(|()| bytes).map_err(|it| it.to_string())
                     };
                     match read.and_then(verified) {
-                        Ok(bytes) => answer.take(vec![bytes], length.into(), batch.next_offset()),
+                        Ok(bytes) => response.take(vec![bytes], length.into(), batch.next_offset()),
                         // A round may have flushed the batch in the meantime, so that the WAL does
                         // not have it any more.
                         _ if self.state.borrow().flushed.index >= index => {
@@ -274,17 +278,17 @@ impl PartitionInner {
                     }
                 }
                 Source::Segment(part) => {
-                    let before = answer.next_offset;
-                    match self.read_segment(part, bound, &mut answer).await {
+                    let before = response.next_offset;
+                    match self.read_segment(part, bound, &mut response).await {
                         // The batches before the damage are returned; the next read reports the
                         // damage.
-                        Err(ReadError::Damaged { .. }) if answer.next_offset > before => {
-                            return Ok(answer);
+                        Err(ReadError::Damaged { .. }) if response.next_offset > before => {
+                            return Ok(response);
                         }
                         done => done?,
                     }
-                    if answer.next_offset == before {
-                        return Ok(answer);
+                    if response.next_offset == before {
+                        return Ok(response);
                     }
                 }
                 Source::Missing => return Err(self.missing(at)),
@@ -309,9 +313,9 @@ impl PartitionInner {
         &'a self,
         part: SegmentPart,
         bound: ReadBound,
-        answer: &'a mut ReadAnswer,
+        response: &'a mut ReadResponse,
     ) -> Local<'a, Result<(), ReadError>> {
-        Box::pin(self.walk_segment(part, bound, answer))
+        Box::pin(self.walk_segment(part, bound, response))
     }
 
     /// Reads from one segment. If the index has led to a wrong position, it is rebuilt from the
@@ -320,26 +324,26 @@ impl PartitionInner {
         &self,
         part: SegmentPart,
         bound: ReadBound,
-        answer: &mut ReadAnswer,
+        response: &mut ReadResponse,
     ) -> Result<(), ReadError> {
-        let from = answer.next_offset;
+        let from = response.next_offset;
         let (start, indexed) = self.locate(part, Seek::Offset(from)).await?;
-        let before_bytes = answer.bytes;
-        let mut read = SegmentWalk::cached(self, part, start).collect(from, bound, answer).await;
+        let before_bytes = response.bytes;
+        let mut read = SegmentWalk::cached(self, part, start).collect(from, bound, response).await;
         if let Some(offset) = doubted(&read) {
-            let max_bytes = bound.max_bytes.saturating_sub(answer.bytes - before_bytes);
-            let (from, bound) = (answer.next_offset, ReadBound { max_bytes, ..bound });
-            read = SegmentWalk::new(self, part, start).collect(from, bound, answer).await;
+            let max_bytes = bound.max_bytes.saturating_sub(response.bytes - before_bytes);
+            let (from, bound) = (response.next_offset, ReadBound { max_bytes, ..bound });
+            read = SegmentWalk::new(self, part, start).collect(from, bound, response).await;
             if read.is_ok() {
                 self.context.files.forget_chunks(&self.identity, part.base_offset);
                 self.note_corrupt_memory(&format_args!("offset {offset}"));
             }
         }
         match read {
-            Err(error @ ReadError::Damaged { .. }) if indexed && answer.next_offset == from => {
+            Err(error @ ReadError::Damaged { .. }) if indexed && response.next_offset == from => {
                 match self.relocate(part, Seek::Offset(from), start).await? {
                     Some(start) => {
-                        SegmentWalk::cached(self, part, start).collect(from, bound, answer).await
+                        SegmentWalk::cached(self, part, start).collect(from, bound, response).await
                     }
                     None => Err(error),
                 }
@@ -479,7 +483,7 @@ impl PartitionInner {
     }
 }
 
-impl ReadAnswer {
+impl ReadResponse {
     fn take(&mut self, batches: Vec<Bytes>, bytes: u64, next_offset: Offset) {
         self.batches.extend(batches);
         self.bytes += bytes;

@@ -16,7 +16,7 @@ use net::decompress::SCANNED_MAX_BYTES;
 use net::record_scan::largest_timestamp;
 
 use super::lookup::{look_inside, TimeHit};
-use super::{ReadAnswer, ReadError, ReadRequest};
+use super::{ReadError, ReadRequest, ReadResponse};
 use crate::partition::PartitionLog;
 use crate::types::{Offset, RecordSearch};
 
@@ -146,7 +146,7 @@ impl PartitionLog {
         if let Some(known) = self.known_span(from) {
             return Ok(known);
         }
-        let ReadAnswer { batches, bytes, next_offset: end, .. } =
+        let ReadResponse { batches, bytes, next_offset: end, .. } =
             self.batches(offsets, SPAN_BYTES).await?;
         if batches.is_empty() {
             // Compaction has merged the rest of the segment into a filler.
@@ -171,7 +171,7 @@ impl PartitionLog {
         &self,
         offsets: Range<Offset>,
         max_bytes: u64,
-    ) -> Result<ReadAnswer, ReadError> {
+    ) -> Result<ReadResponse, ReadError> {
         let (from, up_to) = (offsets.start.max(self.log_start()), offsets.end);
         self.read(ReadRequest { from, up_to, max_bytes, at_least_one: true }).await
     }

@@ -11,7 +11,7 @@ use net::batch::{BatchHeader, HEADER_BYTES};
 use rt::disk::Work;
 use rt::Mutation;
 
-use super::{BatchStart, Damage, ReadAnswer, ReadError};
+use super::{BatchStart, Damage, ReadError, ReadResponse};
 use crate::partition::PartitionInner;
 use crate::segment::batch::{BatchFault, BatchHead};
 use crate::state::{ReadBound, SegmentPart, Slices};
@@ -92,12 +92,12 @@ impl<'a> SegmentWalk<'a> {
         &mut self,
         from: Offset,
         bound: ReadBound,
-        answer: &mut ReadAnswer,
+        response: &mut ReadResponse,
     ) -> Result<(), ReadError> {
         // The last slice reaches to the end of its buffer, until it is known how much of it counts.
         let mut last_bytes = None;
-        let collected = self.collect_slices(from, bound, answer, &mut last_bytes).await;
-        end_slice(answer, &mut last_bytes);
+        let collected = self.collect_slices(from, bound, response, &mut last_bytes).await;
+        end_slice(response, &mut last_bytes);
         collected
     }
 
@@ -105,7 +105,7 @@ impl<'a> SegmentWalk<'a> {
         &mut self,
         from: Offset,
         bound: ReadBound,
-        answer: &mut ReadAnswer,
+        response: &mut ReadResponse,
         last_bytes: &mut Option<usize>,
     ) -> Result<(), ReadError> {
         let mut room = bound.max_bytes;
@@ -118,7 +118,7 @@ impl<'a> SegmentWalk<'a> {
             if std::mem::take(&mut continues) {
                 self.read_ahead(room).await;
             }
-            let first = bound.at_least_one && answer.batches.is_empty();
+            let first = bound.at_least_one && response.batches.is_empty();
             let fits = u64::from(head.length) <= room;
             if head.next_offset() > bound.limit || !(fits || first) {
                 break;
@@ -131,22 +131,22 @@ impl<'a> SegmentWalk<'a> {
             let may_join = bound.slices == Slices::Joined
                 && length > HEADER_BYTES
                 && BatchHeader::parse(&self.bytes).is_ok_and(|it| !it.is_control());
-            match last_bytes.as_mut().zip(answer.batches.last()) {
+            match last_bytes.as_mut().zip(response.batches.last()) {
                 Some((used, last)) if may_join && *used + length <= last.len() => *used += length,
                 _ => {
-                    end_slice(answer, last_bytes);
-                    answer.batches.push(self.bytes.clone());
+                    end_slice(response, last_bytes);
+                    response.batches.push(self.bytes.clone());
                     *last_bytes = Some(length);
                 }
             }
             if !may_join {
-                end_slice(answer, last_bytes);
+                end_slice(response, last_bytes);
             }
             self.pass(&head);
             room = room.saturating_sub(length as u64);
-            answer.bytes += length as u64;
-            answer.next_offset = head.next_offset();
-            answer.from_disk = true;
+            response.bytes += length as u64;
+            response.next_offset = head.next_offset();
+            response.from_disk = true;
         }
         Ok(())
     }
@@ -294,8 +294,8 @@ impl<'a> SegmentWalk<'a> {
     }
 }
 
-fn end_slice(answer: &mut ReadAnswer, last_bytes: &mut Option<usize>) {
-    if let Some((last, length)) = answer.batches.last_mut().zip(last_bytes.take()) {
+fn end_slice(response: &mut ReadResponse, last_bytes: &mut Option<usize>) {
+    if let Some((last, length)) = response.batches.last_mut().zip(last_bytes.take()) {
         last.truncate(length);
     }
 }

@@ -142,7 +142,7 @@ impl<'a> IndexBlock<'a> {
     }
 }
 
-/// What a lookup seeks. Each holds for a prefix of the entries; the last of them is the answer.
+/// What a lookup seeks. Each holds for a prefix of the entries; the last of them is the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Seek {
     /// The last entry whose offset is at or below this one.
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_and_in_memory_answers_agree() {
+    fn stored_and_in_memory_responses_agree() {
         let entries = entries(2 * BLOCK_ENTRIES + 7);
         let file = file(&entries);
         for offset in (995..5_000).step_by(3) {

@@ -60,9 +60,9 @@ fn ranges_limits_and_room_are_kept() {
         assert!(matches!(read(16, 16, 1, true).await, Err(ReadError::OutOfRange { .. })));
         partition.log.set_log_start(Offset(7));
         assert!(matches!(read(6, 15, 1, true).await, Err(ReadError::OutOfRange { .. })));
-        let answer = read(7, 15, 0, true).await.unwrap();
+        let response = read(7, 15, 0, true).await.unwrap();
         assert_eq!(
-            answer.next_offset,
+            response.next_offset,
             Offset(10),
             "the batch that holds the log start comes whole"
         );

@@ -11,7 +11,7 @@ use super::*;
 const BATCHES: i64 = 4;
 const BATCH_BYTES: usize = 100_000;
 const UNLIMITED: CopyLimits = CopyLimits { bytes_per_s: u64::MAX, free_bytes_min: 0 };
-const ANSWER_TIME: Duration = Duration::from_millis(100);
+const RESPONSE_TIME: Duration = Duration::from_millis(100);
 pub(super) const EAGER: CompactionConfig = CompactionConfig {
     dirty_ratio: 0.0,
     min_lag_ms: 0,
@@ -105,7 +105,7 @@ async fn copy(log: &PartitionLog, limits: CopyLimits) -> Result<PartitionLog, Re
     let old = |from: Offset, _| -> Local<'static, Result<Bytes, String>> {
         let shard = log.inner.context.shard.clone();
         Box::pin(async move {
-            shard.sleep(ANSWER_TIME).await;
+            shard.sleep(RESPONSE_TIME).await;
             Ok(batch(from.0, 1, 5, 1, &[7; BATCH_BYTES]))
         })
     };
@@ -124,7 +124,7 @@ fn a_replica_can_be_removed_at_any_time_of_a_copy() {
             let log = bench.open(0, SegmentConfig::default()).await.log;
             let copying = log.clone();
             let copying = shard.spawn(async move { copy(&copying, UNLIMITED).await.map(drop) });
-            shard.sleep(ANSWER_TIME / 4 * quarters).await;
+            shard.sleep(RESPONSE_TIME / 4 * quarters).await;
             log.remove().await.unwrap();
             assert!(matches!(copying.await, Ok(()) | Err(ReadError::Removed)));
             assert!(bench.context.take_fault().is_none() && !has_copy(&bench).await);
@@ -154,7 +154,7 @@ fn a_copy_ends_if_others_fill_the_disk() {
         let limits = CopyLimits { free_bytes_min: available - 600_000, ..UNLIMITED };
         let copying = shard.spawn(async move { copy(&log, limits).await.map(drop) });
         let other = bench.open(1, SegmentConfig::default()).await;
-        shard.sleep(ANSWER_TIME / 10).await;
+        shard.sleep(RESPONSE_TIME / 10).await;
         other.batch(1, 500_000, 1);
         bench.flusher.round().await.unwrap();
         let error = copying.await.unwrap_err().to_string();
@@ -171,7 +171,7 @@ fn unused_copies_are_removed() {
         log.remove_leftovers().await.unwrap();
         assert!(has_copy(&bench).await, "a checkpoint may be about to name it");
         unused.discard();
-        shard.sleep(ANSWER_TIME).await;
+        shard.sleep(RESPONSE_TIME).await;
         assert!(!has_copy(&bench).await);
 
         copy(&log, UNLIMITED).await.unwrap();

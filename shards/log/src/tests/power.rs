@@ -141,7 +141,7 @@ fn check_sealed(world: &World, node: rt::sim::NodeId, durable: &Rc<Durable>) {
     }
 }
 
-/// Answers how many batches were staged.
+/// Returns how many batches were staged.
 fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
     let world = World::new(seed, WorldOptions::default());
     if let Some(mutation) = mutation {

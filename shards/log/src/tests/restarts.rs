@@ -75,8 +75,8 @@ async fn fetch(partition: &Partition, offsets: &[i64]) {
     let read = async |offset: &i64| {
         let (from, up_to) = (Offset(*offset), partition.log.log_end());
         let request = ReadRequest { from, up_to, max_bytes: 1, at_least_one: true };
-        let answer = partition.log.read(request).await.expect("a batch");
-        assert!(answer.batches == [partition.committed().swap_remove(*offset as usize).2]);
+        let response = partition.log.read(request).await.expect("a batch");
+        assert!(response.batches == [partition.committed().swap_remove(*offset as usize).2]);
     };
     rt::join_all(offsets.iter().map(read)).await;
 }

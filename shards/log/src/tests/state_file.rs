@@ -22,7 +22,7 @@ async fn state_files(bench: &Bench, partition: i32) -> Vec<String> {
     listed.into_iter().map(|entry| entry.name).filter(|name| name.ends_with(".state")).collect()
 }
 
-/// Commits batches, and flushes; answers the state file that the checkpoint names.
+/// Commits batches, and flushes; returns the state file that the checkpoint names.
 async fn round(bench: &Bench, partition: &Partition, batches: u64) -> Option<StateFile> {
     for _ in 0..batches {
         partition.batch(1, 10, 1);

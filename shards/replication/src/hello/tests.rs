@@ -26,8 +26,8 @@ fn hello() -> Hello {
     }
 }
 
-fn answer(verdict: Result<u16, Refusal>) -> Answer {
-    Answer { verdict, demanded: 0, shards: 8, identity: identity(), incarnation: 10 }
+fn response(verdict: Result<u16, Refusal>) -> Response {
+    Response { verdict, demanded: 0, shards: 8, identity: identity(), incarnation: 10 }
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn the_layout_is_pinned() {
 
     let mut body = vec![0, 0, 3, 0, 0, 1, 8, 0, 2, 1, 0, 0];
     body.extend([&ids[..], name].concat());
-    let bytes = answer(Err(Refusal::Cluster)).encode();
+    let bytes = response(Err(Refusal::Cluster)).encode();
     assert_eq!(bytes[..12], *b"CHRONACK\x39\0\0\0");
     assert_eq!(bytes[16..], body);
 }
@@ -60,9 +60,9 @@ fn what_is_written_is_read() {
         assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
     }
     let verdicts = Refusal::ALL.into_iter().map(Err).chain([Ok(VERSION_MIN)]);
-    let too_old = Answer { demanded: 7, ..answer(Err(Refusal::Version)) };
-    for answer in verdicts.map(answer).chain([too_old]) {
-        assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
+    let too_old = Response { demanded: 7, ..response(Err(Refusal::Version)) };
+    for response in verdicts.map(response).chain([too_old]) {
+        assert_eq!(Response::decode(&response.encode()), Ok(response));
     }
 }
 
@@ -71,9 +71,9 @@ fn earlier_releases_send_no_incarnation() {
     let cut = |message: Bytes| message.slice(PREAMBLE_BYTES..message.len() - 8);
     let old = Hello::decode(&Message::Hello.seal(&cut(hello().encode())));
     assert_eq!(old, Ok(Hello { incarnation: 0, ..hello() }));
-    let refusal = answer(Err(Refusal::Version));
-    let old = Answer::decode(&Message::Answer.seal(&cut(refusal.encode())));
-    assert_eq!(old, Ok(Answer { incarnation: 0, ..refusal }));
+    let refusal = response(Err(Refusal::Version));
+    let old = Response::decode(&Message::Response.seal(&cut(refusal.encode())));
+    assert_eq!(old, Ok(Response { incarnation: 0, ..refusal }));
 }
 
 /// A later version may append to a body.
@@ -82,9 +82,9 @@ fn later_versions_are_understood_as_far_as_they_go() {
     let mut body = hello().encode().slice(PREAMBLE_BYTES..).to_vec();
     body.extend(b"and more");
     assert_eq!(Hello::decode(&Message::Hello.seal(&body)), Ok(hello()));
-    let mut body = answer(Ok(1)).encode().slice(PREAMBLE_BYTES..).to_vec();
+    let mut body = response(Ok(1)).encode().slice(PREAMBLE_BYTES..).to_vec();
     body[..4].copy_from_slice(&[0, 0, 200, 0]);
-    let refused = Answer::decode(&Message::Answer.seal(&body)).expect("an answer");
+    let refused = Response::decode(&Message::Response.seal(&body)).expect("an answer");
     assert_eq!(refused.verdict, Err(Refusal::Other));
 }
 
@@ -99,7 +99,7 @@ fn damage_is_refused_wherever_it_is() {
     for length in 0..good.len() {
         assert!(Hello::decode(&good[..length]).is_err(), "{length} bytes");
     }
-    assert!(Hello::decode(&answer(Ok(1)).encode()).is_err());
+    assert!(Hello::decode(&response(Ok(1)).encode()).is_err());
 }
 
 /// With a right checksum and wrong contents.

@@ -108,9 +108,9 @@ fn the_payloads_of_an_append_are_read_concurrently() {
     assert!(arrived == [Vec::from_iter((1..=800).map(|at| payload(4, at, length(4, at))))]);
 }
 
-/// Answers return to the shard that sent the append.
+/// Responses return to the shard that sent the append.
 #[test]
-fn answers_return_on_the_connection_of_the_appends() {
+fn responses_return_on_the_connection_of_the_appends() {
     let (world, record) = cluster(1, WorldOptions::default(), &[2, 3], |node, shard, net| {
         async move {
             shard.sleep(Duration::from_secs(1)).await;
@@ -129,7 +129,7 @@ fn answers_return_on_the_connection_of_the_appends() {
                 net.send(groups.map(acknowledgement).collect());
                 let before = net.stats().traffic["raft"].frames_out;
                 shard.sleep(Duration::from_millis(100)).await;
-                // The four answers share one frame for each shard of the leader.
+                // The four responses share one frame for each shard of the leader.
                 assert_eq!(net.stats().traffic["raft"].frames_out - before, 2);
                 // One shard has the connection for heartbeats.
                 assert_eq!(net.stats().connections_made, u64::from(shard.id() == ShardId(1)));
@@ -137,14 +137,14 @@ fn answers_return_on_the_connection_of_the_appends() {
         }
     });
     world.run_for(Duration::from_secs(2));
-    let answers = select(&record, |got| match got.event {
+    let responses = select(&record, |got| match got.event {
         Event::Message { group, kind: MessageType::MsgAppendResponse, .. } => {
             assert_eq!((got.node, got.shard), (1, shard_of(GroupId(group), 2)));
             Some(group)
         }
         _ => None,
     });
-    assert_eq!(answers.len(), 12);
+    assert_eq!(responses.len(), 12);
 }
 
 #[test]

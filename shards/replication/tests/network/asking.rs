@@ -20,7 +20,7 @@ fn start(shard: &Shard, identity: Identity) -> Network {
 
 /// Nodes that know nothing but addresses find out who is there.
 #[test]
-fn nodes_without_a_cluster_answer_each_other() {
+fn nodes_without_a_cluster_respond_to_each_other() {
     Lines::collect(|| {
         let world = World::new(1, WorldOptions::default());
         let others = [

@@ -1,4 +1,4 @@
-//! Requests between nodes: answered once, in time, and never in doubt without saying so.
+//! Requests between nodes: one response each, in time, and never in doubt without saying so.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -52,8 +52,8 @@ fn requests_reach_the_shard_that_is_meant() {
         assert_eq!(first.expect("an answer"), "2/2 to 1: a");
         for group in 0..9 {
             let place = Place::Group(GroupId(group));
-            let answer = net.call(TWO, place, 1, "b".into(), SECOND).await.expect("an answer");
-            assert_eq!(answer, format!("2/{} to 1: b", group % 3));
+            let response = net.call(TWO, place, 1, "b".into(), SECOND).await.expect("an answer");
+            assert_eq!(response, format!("2/{} to 1: b", group % 3));
         }
         let bulk = net.call(TWO, Place::Shard(ShardId(0)), BULK_KINDS | 1, "c".into(), SECOND);
         assert_eq!(bulk.await.expect("an answer"), "2/0 to 1: c");
@@ -93,7 +93,7 @@ fn every_failure_says_whether_the_request_was_executed() {
         assert_eq!(call(3, 1, "", SECOND).await, Err(CallError::NoPeer(NodeId(3))));
         assert_eq!(call(2, 9, "", SECOND).await, Err(CallError::Refused(TWO)));
         let long = (CALL_MAX_BYTES + 1).to_string();
-        assert_eq!(call(2, 3, &long, SECOND).await, Err(CallError::LongAnswer(TWO)));
+        assert_eq!(call(2, 3, &long, SECOND).await, Err(CallError::LongResponse(TWO)));
         let begun = shard.now();
         let late = call(2, 2, "5000", SECOND).await;
         assert_eq!(late, Err(CallError::Timeout { node: TWO, patience: SECOND, unsent: false }));
@@ -104,20 +104,20 @@ fn every_failure_says_whether_the_request_was_executed() {
     }));
 }
 
-/// More than run at once; all are answered, each with its own answer.
+/// More than run at once; each gets its own response.
 #[test]
 fn a_thousand_requests_at_once() {
     end(begin(3, |_, net| async move {
-        let answers = join_all((0..1000).map(|nth| {
+        let responses = join_all((0..1000).map(|nth| {
             let (net, kind) = (net.clone(), if nth % 5 == 0 { 0x8002 } else { 2 });
             async move {
                 let text = (nth % 40).to_string();
                 let place = Place::Shard(ShardId(nth % 3));
-                let answer = net.call(TWO, place, kind, text.clone().into(), 20 * SECOND).await;
-                assert_eq!(answer.expect("an answer"), text);
+                let response = net.call(TWO, place, kind, text.clone().into(), 20 * SECOND).await;
+                assert_eq!(response.expect("an answer"), text);
             }
         }));
-        answers.await;
+        responses.await;
     }));
 }
 

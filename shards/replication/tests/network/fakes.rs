@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use chronik_replication::frame::{self, Batch, Header, Kind, HEADER_BYTES};
-use chronik_replication::hello::{Answer, Hello, Message, Purpose, VERSION_MAX, VERSION_MIN};
+use chronik_replication::hello::{Hello, Message, Purpose, Response, VERSION_MAX, VERSION_MIN};
 use chronik_replication::Identity;
 use rt::{Instant, ListenOptions, Shard, Stream};
 use wal::NodeId;
@@ -28,14 +28,14 @@ pub async fn serve(shard: Shard, node: i32, fake: Rc<Fake>) {
         let serving = async move {
             let hello = Hello::decode(&message(&stream, Message::Hello).await).expect("a hello");
             let identity = Identity { cluster: Some(CLUSTER), ..identity(node) };
-            let answer = Answer {
+            let response = Response {
                 verdict: Ok(VERSION_MAX),
                 demanded: 0,
                 shards: 1,
                 identity,
                 incarnation: 0,
             };
-            send(&stream, vec![answer.encode()]).await;
+            send(&stream, vec![response.encode()]).await;
             if hello.purpose == Purpose::Heartbeat {
                 read_beats(&own, &stream, &fake).await;
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use chronik_replication::frame::{Batch, Kind};
-use chronik_replication::hello::{Answer, Hello, Message, Purpose, VERSION_MAX, VERSION_MIN};
+use chronik_replication::hello::{Hello, Message, Purpose, Response, VERSION_MAX, VERSION_MIN};
 use chronik_replication::{ClusterId, Config, Identity, Limits, NodeUuid, PeerChange, Refusal};
 use rt::sim::{CrashKind, World, WorldOptions};
 use rt::{Shard, Stream};
@@ -221,7 +221,7 @@ fn strangers_are_named_and_sent_away() {
         (endless, "", "handshake is damaged"),
         (b"CHRON".to_vec(), "", "did not complete its handshake in time"),
     ];
-    for (words, answer, line) in cases {
+    for (words, response, line) in cases {
         let (got, lines) = against(Limits::default(), move |shard| {
             let words = Bytes::from(words.clone());
             async move {
@@ -232,9 +232,9 @@ fn strangers_are_named_and_sent_away() {
                 got
             }
         });
-        assert!(got.starts_with(answer.as_bytes()), "{got:?}");
-        assert_eq!(answer.is_empty(), got.is_empty(), "{got:?}");
-        if answer.starts_with("HTTP") {
+        assert!(got.starts_with(response.as_bytes()), "{got:?}");
+        assert_eq!(response.is_empty(), got.is_empty(), "{got:?}");
+        if response.starts_with("HTTP") {
             let text = String::from_utf8(got).expect("text");
             let (head, body) = text.split_once("\r\n\r\n").expect("a body");
             assert!(head.contains(&format!("content-length: {}\r\n", body.len())), "{head}");
@@ -253,8 +253,9 @@ fn many_silent_connections_do_not_keep_a_node_out() {
         }
         let stream = connect(&shard).await;
         send(&stream, vec![hello(Purpose::Raft).encode()]).await;
-        let answer = Answer::decode(&message(&stream, Message::Answer).await).expect("an answer");
-        assert_eq!(answer.verdict, Ok(VERSION_MAX));
+        let response =
+            Response::decode(&message(&stream, Message::Response).await).expect("an answer");
+        assert_eq!(response.verdict, Ok(VERSION_MAX));
         // The first ones had to go, the last ones have time.
         assert!(rest(&crowd[0]).await.is_empty());
         let last = shard.timeout(Duration::from_secs(1), rest(&crowd[299])).await;
@@ -267,40 +268,40 @@ fn many_silent_connections_do_not_keep_a_node_out() {
 /// A valid hello opens a connection; a frame of a kind that it does not carry closes it.
 #[test]
 fn a_good_hello_opens_and_wrong_frames_close() {
-    let answer_to = |hello: Hello| {
-        let answered = against(Limits::default(), move |shard| {
+    let response_to = |hello: Hello| {
+        let result = against(Limits::default(), move |shard| {
             let hello = hello.clone();
             async move {
                 let stream = connect(&shard).await;
                 send(&stream, vec![hello.encode()]).await;
-                let answer = message(&stream, Message::Answer).await;
+                let response = message(&stream, Message::Response).await;
                 let mut buffer = BytesMut::new();
-                if Answer::decode(&answer).expect("an answer").verdict.is_ok() {
+                if Response::decode(&response).expect("an answer").verdict.is_ok() {
                     // A frame that has no place on this connection.
                     let mut batch = Batch::default();
                     batch.push(Kind::Response, &[Bytes::new()]);
                     send(&stream, batch.take()).await;
                 }
                 assert!(next_frame(&stream, &mut buffer).await.is_none(), "it is closed");
-                Answer::decode(&answer).expect("an answer")
+                Response::decode(&response).expect("an answer")
             }
         });
-        answered.0.verdict
+        result.0.verdict
     };
     for purpose in Purpose::ALL {
-        assert_eq!(answer_to(hello(purpose)), Ok(VERSION_MAX), "{purpose:?}");
+        assert_eq!(response_to(hello(purpose)), Ok(VERSION_MAX), "{purpose:?}");
         let up_to =
-            |version_max| answer_to(Hello { version_min: 1, version_max, ..hello(purpose) });
+            |version_max| response_to(Hello { version_min: 1, version_max, ..hello(purpose) });
         assert_eq!(up_to(VERSION_MIN), Ok(VERSION_MIN), "{purpose:?}");
         assert_eq!(up_to(VERSION_MIN - 1), Err(Refusal::Version), "{purpose:?}");
     }
     let wrong_shards = Hello { target_shards: 5, target: 4, ..hello(Purpose::Call) };
-    assert_eq!(answer_to(wrong_shards), Err(Refusal::Shards));
+    assert_eq!(response_to(wrong_shards), Err(Refusal::Shards));
     let newer =
         Hello { version_min: VERSION_MAX + 1, version_max: u16::MAX, ..hello(Purpose::Call) };
-    assert_eq!(answer_to(newer), Err(Refusal::Version));
+    assert_eq!(response_to(newer), Err(Refusal::Version));
     let unknown =
         Identity { node: NodeId(5), uuid: NodeUuid([5; 16]), ..hello(Purpose::Raft).identity };
     let unknown = Hello { identity: unknown, ..hello(Purpose::Raft) };
-    assert_eq!(answer_to(unknown), Err(Refusal::NotMember));
+    assert_eq!(response_to(unknown), Err(Refusal::NotMember));
 }

@@ -78,9 +78,9 @@ fn two_nodes_talk_over_loopback() {
             };
             shard.timeout(patience, up).await.expect("the peer is found");
             let large = Bytes::from(vec![b'x'; 3 << 20]);
-            let answer = net.call(two, place, BULK_KINDS | 1, large.clone(), patience).await;
+            let response = net.call(two, place, BULK_KINDS | 1, large.clone(), patience).await;
             let whole = [format!("2/{own} to 1: ").as_bytes(), &large].concat();
-            assert!(answer.expect("an answer") == whole, "another answer");
+            assert!(response.expect("an answer") == whole, "another answer");
             for index in 1..=200 {
                 let payload = payload(own, index, 20_000);
                 net.send(vec![append(own, 1, 2, index, Some(payload))]);
@@ -122,12 +122,12 @@ fn http_gets_a_sentence() {
             let mut stream = TcpStream::connect(address).expect("a connection");
             let request = [&b"GET /health HTTP/1.1\r\n"[..], &[b'x'; 5000]].concat();
             stream.write_all(&request).expect("a request");
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).expect("an answer, and no reset");
-            answer
+            let mut response = String::new();
+            stream.read_to_string(&mut response).expect("an answer, and no reset");
+            response
         });
-        let answer = asked.await.expect("no panic");
-        assert!(answer.contains("HTTP is on the Kafka port"), "{answer}");
+        let response = asked.await.expect("no panic");
+        assert!(response.contains("HTTP is on the Kafka port"), "{response}");
     });
     node.join().expect("the node");
 }

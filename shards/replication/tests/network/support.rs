@@ -140,7 +140,7 @@ impl Handlers for ShardRecorder {
         Some(node_of(replica))
     }
 
-    /// Kinds: 1 echoes, 2 takes as many ms as the body says, 3 answers with as many bytes,
+    /// Kinds: 1 echoes, 2 takes as many ms as the body says, 3 responds with as many bytes,
     /// 4 with the number of messages so far, 5 with its transport; 0x8001 and 0x8002 are 1 and 2 in bulk.
     fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
         let (shard, node) = (self.shard.clone(), self.node);
@@ -183,14 +183,19 @@ impl Handlers for ShardRecorder {
     }
 }
 
-/// Answers with its own name, and the question.
+/// Responds with its own name, and the question.
 pub struct Founder(pub Identity);
 
 impl Founding for Founder {
-    fn answer(&self, from: &Identity, _: Handshake, question: Bytes) -> LocalFuture<Option<Bytes>> {
-        let answer = format!("{} to {}: {question:?}", self.0.node, from.node);
+    fn respond(
+        &self,
+        from: &Identity,
+        _: Handshake,
+        question: Bytes,
+    ) -> LocalFuture<Option<Bytes>> {
+        let response = format!("{} to {}: {question:?}", self.0.node, from.node);
         let is_refused = question == "?"[..];
-        Box::pin(async move { (!is_refused).then(|| answer.into()) })
+        Box::pin(async move { (!is_refused).then(|| response.into()) })
     }
 }
 

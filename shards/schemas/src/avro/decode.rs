@@ -33,7 +33,7 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    /// Whether `encode` gives `text` to `branch`. Beyond the limit of work, the answer is no.
+    /// Whether `encode` gives `text` to `branch`. Beyond the limit of work, the result is no.
     fn is_implied(&mut self, ids: &[usize], branch: usize, text: &str, depth: usize) -> bool {
         let types = self.types;
         let is_null = |id: &usize| matches!(types[*id].kind, Kind::Null);

@@ -1,7 +1,7 @@
 //! The client of one request, and what it may do according to one image of the metadata.
 //!
 //! `may` is for what the client has asked for, and logs a denial. `sees` and `has` are silent: they
-//! filter answers, and try one of several permissions.
+//! filter responses, and try one of several permissions.
 
 use std::rc::Rc;
 use std::sync::Arc;

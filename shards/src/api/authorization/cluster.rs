@@ -48,13 +48,13 @@ macro_rules! refused {
 pub(super) fn describe_configs(caller: Caller, request: &mut DescribeConfigsRequest) -> Verdict {
     use describe_configs_response::DescribeConfigsResult;
     let denied = denied_resources!(caller, request, DescribeConfigsResult);
-    amend!(DescribeConfigs, |answer| answer.results.extend(denied))
+    amend!(DescribeConfigs, |response| response.results.extend(denied))
 }
 
 pub(super) fn alter_configs(caller: Caller, request: &mut AlterConfigsRequest) -> Verdict {
     use alter_configs_response::AlterConfigsResourceResponse;
     let denied = denied_resources!(caller, request, AlterConfigsResourceResponse, configs);
-    amend!(AlterConfigs, |answer| answer.responses.extend(denied))
+    amend!(AlterConfigs, |response| response.responses.extend(denied))
 }
 
 pub(super) fn alter_configs_incrementally(
@@ -63,7 +63,7 @@ pub(super) fn alter_configs_incrementally(
 ) -> Verdict {
     use incremental_alter_configs_response::AlterConfigsResourceResponse;
     let denied = denied_resources!(caller, request, AlterConfigsResourceResponse, configs);
-    amend!(IncrementalAlterConfigs, |answer| answer.responses.extend(denied))
+    amend!(IncrementalAlterConfigs, |response| response.responses.extend(denied))
 }
 
 fn denial(caller: &Caller, kind: i8, name: &str) -> Option<(i16, &'static str)> {
@@ -76,10 +76,11 @@ fn denial(caller: &Caller, kind: i8, name: &str) -> Option<(i16, &'static str)> 
 }
 
 pub(super) fn describe(caller: Caller) -> Verdict {
-    amend!(DescribeCluster, |answer| caller.mask_cluster(&mut answer.cluster_authorized_operations))
+    amend!(DescribeCluster, |response| caller
+        .mask_cluster(&mut response.cluster_authorized_operations))
 }
 
-/// The answer to a request that needs a permission on the cluster and nothing else.
+/// The response to a request that needs a permission on the cluster and nothing else.
 pub(super) fn refusal(body: &RequestKind) -> Verdict {
     use RequestKind as Q;
     let response: ResponseKind = match body {
@@ -95,7 +96,7 @@ pub(super) fn refusal(body: &RequestKind) -> Verdict {
             message!(DescribeLogDirsResponse { error_code: CLUSTER_DENIED }).into()
         }
         Q::AlterReplicaLogDirs(q) => {
-            alter_replica_log_dirs::answer(q, |_, _, _| ErrorCode::ClusterAuthorizationFailed)
+            alter_replica_log_dirs::respond(q, |_, _, _| ErrorCode::ClusterAuthorizationFailed)
                 .into()
         }
         Q::ListConfigResources(_) => {

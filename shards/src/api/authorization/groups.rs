@@ -42,7 +42,7 @@ pub(super) fn find_coordinator(caller: Caller, request: &mut FindCoordinatorRequ
         true => {
             Verdict::refuse(message!(FindCoordinatorResponse { coordinators: denied.collect() }))
         }
-        false => amend!(FindCoordinator, |answer| answer.coordinators.extend(denied)),
+        false => amend!(FindCoordinator, |response| response.coordinators.extend(denied)),
     }
 }
 
@@ -86,8 +86,8 @@ pub(super) fn consumer_describe(
     use consumer_group_describe_response::DescribedGroup;
     let refused = |id, code| message!(DescribedGroup { group_id: id, error_code: code });
     let denied = take_denied(&mut request.group_ids, |id| caller.may(Group, id));
-    amend!(ConsumerGroupDescribe, |answer| {
-        for group in &mut answer.groups {
+    amend!(ConsumerGroupDescribe, |response| {
+        for group in &mut response.groups {
             caller.mask(&mut group.authorized_operations, Group, &group.group_id);
             let assignments =
                 group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
@@ -98,7 +98,7 @@ pub(super) fn consumer_describe(
                 *group = refused(group.group_id.clone(), TOPIC_DENIED);
             }
         }
-        answer.groups.extend(denied.map(|id| refused(id, GROUP_DENIED)));
+        response.groups.extend(denied.map(|id| refused(id, GROUP_DENIED)));
     })
 }
 
@@ -107,11 +107,11 @@ pub(super) fn describe(caller: Caller, request: &mut DescribeGroupsRequest) -> V
     let denied = take_denied(&mut request.groups, |id| caller.may(Group, id));
     let denied =
         denied.map(|id| message!(DescribedGroup { group_id: id, error_code: GROUP_DENIED }));
-    amend!(DescribeGroups, |answer| {
-        for group in &mut answer.groups {
+    amend!(DescribeGroups, |response| {
+        for group in &mut response.groups {
             caller.mask(&mut group.authorized_operations, Group, &group.group_id);
         }
-        answer.groups.extend(denied);
+        response.groups.extend(denied);
     })
 }
 
@@ -119,14 +119,14 @@ pub(super) fn list(caller: Caller) -> Verdict {
     if caller.sees(Cluster, CLUSTER_NAME) {
         return Verdict::Pass;
     }
-    amend!(ListGroups, |answer| answer.groups.retain(|it| caller.sees(Group, &it.group_id)))
+    amend!(ListGroups, |response| response.groups.retain(|it| caller.sees(Group, &it.group_id)))
 }
 
 pub(super) fn delete(caller: Caller, request: &mut DeleteGroupsRequest) -> Verdict {
     use delete_groups_response::DeletableGroupResult as Result;
     let denied = take_denied(&mut request.groups_names, |id| caller.may(Group, id));
     let denied = denied.map(|id| message!(Result { group_id: id, error_code: GROUP_DENIED }));
-    amend!(DeleteGroups, |answer| answer.results.extend(denied))
+    amend!(DeleteGroups, |response| response.results.extend(denied))
 }
 
 pub(super) fn commit(caller: Caller, request: &mut OffsetCommitRequest) -> Verdict {
@@ -152,7 +152,7 @@ pub(super) fn commit(caller: Caller, request: &mut OffsetCommitRequest) -> Verdi
     });
     match request.topics.is_empty() {
         true => Verdict::refuse(message!(OffsetCommitResponse { topics: denied.collect() })),
-        false => amend!(OffsetCommit, |answer| answer.topics.extend(denied)),
+        false => amend!(OffsetCommit, |response| response.topics.extend(denied)),
     }
 }
 
@@ -179,9 +179,9 @@ pub(super) fn fetch_of_one(caller: Caller, request: &mut OffsetFetchRequest) -> 
             Verdict::refuse(message!(OffsetFetchResponse { topics: denied.collect() }))
         }
         false => Verdict::refuse(message!(OffsetFetchResponse { error_code: code })),
-        true => amend!(OffsetFetch, |answer| {
-            answer.topics.retain(|topic| caller.sees(Topic, &topic.name));
-            answer.topics.extend(denied);
+        true => amend!(OffsetFetch, |response| {
+            response.topics.retain(|topic| caller.sees(Topic, &topic.name));
+            response.topics.extend(denied);
         }),
     }
 }
@@ -212,8 +212,8 @@ pub(super) fn fetch_of_several(caller: Caller, request: &mut OffsetFetchRequest)
             })
         }));
     }
-    amend!(OffsetFetch, |answer| {
-        for group in &mut answer.groups {
+    amend!(OffsetFetch, |response| {
+        for group in &mut response.groups {
             group.topics.retain(|topic| {
                 let name = name_of(&caller, &topic.name, topic.topic_id, by_id);
                 let has_no_offsets = || topic.partitions.iter().all(|it| it.error_code != 0);
@@ -221,7 +221,7 @@ pub(super) fn fetch_of_several(caller: Caller, request: &mut OffsetFetchRequest)
             });
             group.topics.extend(topics.remove(&group.group_id).unwrap_or_default());
         }
-        answer.groups.extend(groups);
+        response.groups.extend(groups);
     })
 }
 
@@ -239,7 +239,7 @@ pub(super) fn delete_offsets(caller: Caller, request: &mut OffsetDeleteRequest) 
         });
         message!(OffsetDeleteResponseTopic { name: topic.name, partitions: partitions.collect() })
     });
-    amend!(OffsetDelete, |answer| answer.topics.extend(denied))
+    amend!(OffsetDelete, |response| response.topics.extend(denied))
 }
 
 /// An unknown id passes, and the handler refuses it.

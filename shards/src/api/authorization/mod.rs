@@ -1,10 +1,10 @@
 //! Authorization, as a layer around the handlers. It runs only if ACLs are enabled.
 //!
 //! `table.rs` says what each API needs. Before the handler runs, a screen removes from the request what
-//! the caller may not touch. Afterwards it adds the denials to the answer, and removes from it what the
+//! the caller may not touch. Afterwards it adds the denials to the response, and removes from it what the
 //! caller may not see. A request without a row or without a screen closes its connection.
 //!
-//! Produce, Fetch, ShareFetch and ShareAcknowledge encode their own answers, so their handlers ask the [`Caller`] themselves.
+//! Produce, Fetch, ShareFetch and ShareAcknowledge encode their own responses, so their handlers ask the [`Caller`] themselves.
 //! So do those of streams groups.
 //!
 //! Unknown topic ids pass a screen. So a handler must resolve ids before it first waits, with the same image.
@@ -18,11 +18,11 @@ macro_rules! message {
     }};
 }
 
-/// The verdict that has the handler's answer to this API changed.
+/// The verdict that has the handler's response to this API changed.
 macro_rules! amend {
-    ($api:ident, |$answer:ident| $change:expr) => {
+    ($api:ident, |$response:ident| $change:expr) => {
         Verdict::Amend(Box::new(move |response| {
-            if let net::ResponseKind::$api($answer) = response {
+            if let net::ResponseKind::$api($response) = response {
                 $change
             }
         }))
@@ -44,15 +44,15 @@ pub use caller::{visible_topics, Caller};
 pub use explanation::{explain, Explanation, Question};
 pub(super) use review::review;
 
-use net::{Answer, LocalFuture, Request, RequestKind, ResponseKind};
+use net::{LocalFuture, Request, RequestKind, Response, ResponseKind};
 
-use super::{answer_memory, error_codes, quotas};
+use super::{error_codes, quotas, response_memory};
 use crate::shard::Broker;
 
 enum Verdict {
-    /// The handler answers.
+    /// The handler responds.
     Pass,
-    /// The handler answers what is left of the request, and this completes its answer.
+    /// The handler responds to what is left of the request, and this completes its response.
     Amend(Box<dyn FnOnce(&mut ResponseKind)>),
     /// The handler does not run.
     Refuse(Box<ResponseKind>),
@@ -67,37 +67,37 @@ impl Verdict {
 
 /// Starts to handle a request, as far as its client is allowed to make it. Its time is charged
 /// even if it is denied.
-pub(crate) fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
-    answer_memory::reserve(broker, request, |broker, request| {
+pub(crate) fn respond(broker: Broker, request: Request) -> LocalFuture<Response> {
+    response_memory::reserve(broker, request, |broker, request| {
         quotas::charge_time(broker, request, authorize)
     })
 }
 
-fn authorize(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
+fn authorize(broker: Broker, mut request: Request) -> LocalFuture<Response> {
     let Some(caller) = Caller::of(&broker, &request) else {
         return quotas::charge_mutations(broker, request);
     };
-    let answer = match screen(caller, &mut request.body) {
+    let reply = match screen(caller, &mut request.body) {
         Verdict::Pass => return quotas::charge_mutations(broker, request),
         Verdict::Amend(amend) => {
-            let answering = quotas::charge_mutations(broker, request);
+            let responding = quotas::charge_mutations(broker, request);
             return Box::pin(async move {
-                let Answer::Message(mut response) = answering.await else {
-                    return Answer::Close { reason: "a response cannot be filtered" };
+                let Response::Message(mut response) = responding.await else {
+                    return Response::Close { reason: "a response cannot be filtered" };
                 };
                 amend(&mut response);
-                Answer::Message(response)
+                Response::Message(response)
             });
         }
         Verdict::Refuse(response) => {
             error_codes::each(&response, &mut |code| {
                 broker.stats().count_error(&request.context, request.api_key, code)
             });
-            Answer::Message(*response)
+            Response::Message(*response)
         }
-        Verdict::Close => Answer::Close { reason: "the request is not authorized" },
+        Verdict::Close => Response::Close { reason: "the request is not authorized" },
     };
-    Box::pin(std::future::ready(answer))
+    Box::pin(std::future::ready(reply))
 }
 
 fn screen(caller: Caller, body: &mut RequestKind) -> Verdict {

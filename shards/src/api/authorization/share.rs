@@ -44,15 +44,15 @@ pub(super) fn describe(caller: Caller, request: &mut ShareGroupDescribeRequest) 
     use share_group_describe_response::DescribedGroup;
     let refused = |id, code| message!(DescribedGroup { group_id: id, error_code: code });
     let denied = take_denied(&mut request.group_ids, |id| caller.may(Group, id));
-    amend!(ShareGroupDescribe, |answer| {
-        for group in &mut answer.groups {
+    amend!(ShareGroupDescribe, |response| {
+        for group in &mut response.groups {
             caller.mask(&mut group.authorized_operations, Group, &group.group_id);
             let mut topics = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
             if !topics.all(|it| caller.may(Topic, &it.topic_name)) {
                 *group = refused(group.group_id.clone(), TOPIC_DENIED);
             }
         }
-        answer.groups.extend(denied.map(|id| refused(id, GROUP_DENIED)));
+        response.groups.extend(denied.map(|id| refused(id, GROUP_DENIED)));
     })
 }
 
@@ -86,12 +86,12 @@ pub(super) fn describe_offsets(
         });
         topics.entry(group.group_id.clone()).or_default().extend(denied);
     }
-    amend!(DescribeShareGroupOffsets, |answer| {
-        for group in &mut answer.groups {
+    amend!(DescribeShareGroupOffsets, |response| {
+        for group in &mut response.groups {
             group.topics.retain(|topic| caller.sees(Topic, &topic.topic_name));
             group.topics.extend(topics.remove(&group.group_id).unwrap_or_default());
         }
-        answer.groups.extend(groups);
+        response.groups.extend(groups);
     })
 }
 
@@ -118,7 +118,7 @@ pub(super) fn alter_offsets(
                 partitions: partitions.collect()
             })
         });
-    amend!(AlterShareGroupOffsets, |answer| answer.responses.extend(denied))
+    amend!(AlterShareGroupOffsets, |response| response.responses.extend(denied))
 }
 
 pub(super) fn delete_offsets(
@@ -134,5 +134,5 @@ pub(super) fn delete_offsets(
     let denied = take_denied(&mut request.topics, |it| caller.may(Topic, &it.topic_name));
     let denied =
         denied.map(|it| message!(Deleted { topic_name: it.topic_name, error_code: TOPIC_DENIED }));
-    amend!(DeleteShareGroupOffsets, |answer| answer.responses.extend(denied))
+    amend!(DeleteShareGroupOffsets, |response| response.responses.extend(denied))
 }

@@ -25,14 +25,14 @@ pub(super) fn metadata(caller: Caller, request: &mut MetadataRequest) -> Verdict
             let is_new = creates && caller.image.topic(name).is_none();
             caller.may(Topic, name) && (!is_new || creator.may_use_cluster_or_topic(name))
         }
-        // The answer has the name.
+        // The response has the name.
         _ => true,
     };
     let denied = request.topics.as_mut().map(|it| take_denied(it, is_allowed)).unwrap_or_default();
     let is_none_left = !wants_all && request.topics.iter().all(Vec::is_empty);
-    amend!(Metadata, |answer| {
+    amend!(Metadata, |response| {
         let refused = || Shown::default().with_error_code(TOPIC_DENIED);
-        answer.topics.retain_mut(|topic| {
+        response.topics.retain_mut(|topic| {
             let name = topic.name.clone().unwrap_or_default();
             // In version 0 an empty list asks for all topics.
             if is_none_left || (wants_all && !caller.sees(Topic, &name)) {
@@ -44,8 +44,8 @@ pub(super) fn metadata(caller: Caller, request: &mut MetadataRequest) -> Verdict
             }
             true
         });
-        answer.topics.extend(denied.map(|asked| refused().with_name(asked.name)));
-        caller.mask_cluster(&mut answer.cluster_authorized_operations);
+        response.topics.extend(denied.map(|asked| refused().with_name(asked.name)));
+        caller.mask_cluster(&mut response.cluster_authorized_operations);
     })
 }
 
@@ -58,7 +58,7 @@ pub(super) fn describe_partitions(
     let from = request.cursor.as_ref().map(|it| it.topic_name.clone()).unwrap_or_default();
     let wants_all = request.topics.is_empty();
     if wants_all {
-        // Filtering the answer would not do: its cursor names the next topic.
+        // Filtering the response would not do: its cursor names the next topic.
         let seen = caller.image.topics_from(&from).filter(|it| caller.sees(Topic, &it.name));
         request.topics = seen
             .take(PAGE_TOPICS_MAX)
@@ -76,12 +76,12 @@ pub(super) fn describe_partitions(
     if wants_all && request.topics[0].name != from {
         request.cursor = None;
     }
-    amend!(DescribeTopicPartitions, |answer| {
-        for topic in &mut answer.topics {
+    amend!(DescribeTopicPartitions, |response| {
+        for topic in &mut response.topics {
             let name = topic.name.clone().unwrap_or_default();
             caller.mask(&mut topic.topic_authorized_operations, Topic, &name);
         }
-        answer.topics.extend(denied);
+        response.topics.extend(denied);
     })
 }
 
@@ -91,15 +91,15 @@ pub(super) fn create(caller: Caller, request: &mut CreateTopicsRequest) -> Verdi
     let denied = denied.map(|it| {
         message!(Result { name: it.name, error_code: TOPIC_DENIED, error_message: MESSAGE })
     });
-    amend!(CreateTopics, |answer| {
-        for topic in answer.topics.iter_mut().filter(|topic| topic.error_code == 0) {
+    amend!(CreateTopics, |response| {
+        for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
             if caller.version >= 5 && !caller.has(Operation::DescribeConfigs, Topic, &topic.name) {
                 topic.topic_config_error_code = TOPIC_DENIED;
                 (topic.num_partitions, topic.replication_factor) = (-1, -1);
                 topic.configs = Some(Vec::new());
             }
         }
-        answer.topics.extend(denied);
+        response.topics.extend(denied);
     })
 }
 
@@ -116,14 +116,14 @@ pub(super) fn delete(caller: Caller, request: &mut DeleteTopicsRequest) -> Verdi
         .chain(others.map(|it| (it.name, it.topic_id)));
     let denied = denied
         .map(|(name, id)| message!(Result { name: name, topic_id: id, error_code: TOPIC_DENIED }));
-    amend!(DeleteTopics, |answer| answer.responses.extend(denied))
+    amend!(DeleteTopics, |response| response.responses.extend(denied))
 }
 
 pub(super) fn create_partitions(caller: Caller, request: &mut CreatePartitionsRequest) -> Verdict {
     use create_partitions_response::CreatePartitionsTopicResult as Result;
     let denied = take_denied(&mut request.topics, |topic| caller.may(Topic, &topic.name));
     let denied = denied.map(|it| message!(Result { name: it.name, error_code: TOPIC_DENIED }));
-    amend!(CreatePartitions, |answer| answer.results.extend(denied))
+    amend!(CreatePartitions, |response| response.results.extend(denied))
 }
 
 pub(super) fn list_offsets(caller: Caller, request: &mut ListOffsetsRequest) -> Verdict {
@@ -137,7 +137,7 @@ pub(super) fn list_offsets(caller: Caller, request: &mut ListOffsetsRequest) -> 
         });
         message!(ListOffsetsTopicResponse { name: topic.name, partitions: partitions.collect() })
     });
-    amend!(ListOffsets, |answer| answer.topics.extend(denied))
+    amend!(ListOffsets, |response| response.topics.extend(denied))
 }
 
 pub(super) fn offset_for_epoch(
@@ -154,7 +154,7 @@ pub(super) fn offset_for_epoch(
             partitions: partitions.collect()
         })
     });
-    amend!(OffsetForLeaderEpoch, |answer| answer.topics.extend(denied))
+    amend!(OffsetForLeaderEpoch, |response| response.topics.extend(denied))
 }
 
 pub(super) fn delete_records(caller: Caller, request: &mut DeleteRecordsRequest) -> Verdict {
@@ -169,7 +169,7 @@ pub(super) fn delete_records(caller: Caller, request: &mut DeleteRecordsRequest)
         });
         message!(DeleteRecordsTopicResult { name: topic.name, partitions: partitions.collect() })
     });
-    amend!(DeleteRecords, |answer| answer.topics.extend(denied))
+    amend!(DeleteRecords, |response| response.topics.extend(denied))
 }
 
 pub(super) fn describe_producers(
@@ -183,5 +183,5 @@ pub(super) fn describe_producers(
         });
         message!(TopicResponse { name: topic.name, partitions: partitions.collect() })
     });
-    amend!(DescribeProducers, |answer| answer.topics.extend(denied))
+    amend!(DescribeProducers, |response| response.topics.extend(denied))
 }

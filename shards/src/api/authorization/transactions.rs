@@ -83,7 +83,7 @@ pub(super) fn commit(caller: Caller, request: &mut TxnOffsetCommitRequest) -> Ve
     });
     match request.topics.is_empty() {
         true => Verdict::refuse(message!(TxnOffsetCommitResponse { topics: denied.collect() })),
-        false => amend!(TxnOffsetCommit, |answer| answer.topics.extend(denied)),
+        false => amend!(TxnOffsetCommit, |response| response.topics.extend(denied)),
     }
 }
 
@@ -126,17 +126,17 @@ pub(super) fn describe(caller: Caller, request: &mut DescribeTransactionsRequest
     let denied = denied.map(|id| {
         message!(TransactionState { transactional_id: id, error_code: TRANSACTION_DENIED })
     });
-    amend!(DescribeTransactions, |answer| {
-        for state in &mut answer.transaction_states {
+    amend!(DescribeTransactions, |response| {
+        for state in &mut response.transaction_states {
             state.topics.retain(|topic| caller.sees(Topic, &topic.topic));
         }
-        answer.transaction_states.extend(denied);
+        response.transaction_states.extend(denied);
     })
 }
 
 pub(super) fn list(caller: Caller) -> Verdict {
-    amend!(ListTransactions, |answer| {
-        answer.transaction_states.retain(|it| caller.sees(TransactionalId, &it.transactional_id));
+    amend!(ListTransactions, |response| {
+        response.transaction_states.retain(|it| caller.sees(TransactionalId, &it.transactional_id));
     })
 }
 

@@ -24,7 +24,7 @@ pub(crate) async fn handle(
     request: &AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     if !broker.options().offline_data_dirs.is_empty() {
-        return answer(request, |_, _, _| ErrorCode::KafkaStorageError);
+        return respond(request, |_, _, _| ErrorCode::KafkaStorageError);
     }
     let (image, mut scatter) = (broker.image(), Scatter::default());
     let paths: Vec<String> =
@@ -44,7 +44,7 @@ pub(crate) async fn handle(
     targets.iter().for_each(|(group, disk)| scatter.ask(broker, *group, *disk));
     let groups = targets.into_iter().map(|(group, _)| group);
     let codes: BTreeMap<_, _> = groups.zip(scatter.send(broker, request_moves).await).collect();
-    answer(request, |path, topic, number| {
+    respond(request, |path, topic, number| {
         match image.topic(topic).and_then(|topic| topic.partition(number)) {
             _ if disk_of(path).is_none() => ErrorCode::LogDirNotFound,
             Some(partition) if partition.is_on(broker.node_id()) => {
@@ -90,8 +90,8 @@ async fn request_moves(broker: Broker, asks: Vec<Ask<usize>>) -> Vec<(usize, Err
     codes
 }
 
-/// Answers each partition once. `code` gets its last directory in the request, its topic and its number.
-pub(in crate::api) fn answer(
+/// Responds to each partition once. `code` gets its last directory in the request, its topic and its number.
+pub(in crate::api) fn respond(
     request: &AlterReplicaLogDirsRequest,
     code: impl Fn(&str, &str, i32) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {

@@ -2,7 +2,7 @@
 //! KIP-1242 (the client names the broker that it expects).
 //!
 //! Features of protocols that this broker does not support are left out, because Java clients would
-//! use them. Requests of an unknown version are answered in `net/src/api_versions.rs`.
+//! use them. Requests of an unknown version get their responses in `net/src/api_versions.rs`.
 
 use kafka_protocol::messages::api_versions_request::ApiVersionsRequest;
 use kafka_protocol::messages::api_versions_response::{

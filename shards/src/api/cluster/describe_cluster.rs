@@ -31,13 +31,13 @@ pub(crate) fn handle<A: Admin>(
             return None;
         }
         let host = admin.host(broker, context)?;
-        let answer = DescribeClusterBroker::default()
+        let response = DescribeClusterBroker::default()
             .with_broker_id(broker_id(broker.id))
             .with_host(StrBytes::from_string(host.name))
             .with_port(host.port.into())
             .with_rack(broker.rack.as_deref().map(text))
             .with_is_fenced(is_fenced);
-        Some(answer)
+        Some(response)
     });
     let operations = match request.include_cluster_authorized_operations {
         true => CLUSTER_OPERATIONS,

@@ -13,14 +13,14 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, ResponseKind, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use log::DirectoryMove;
-use net::{Answer, ErrorCode};
+use net::{ErrorCode, Response};
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::api::steps;
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
-pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answer {
+pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Response {
     let image = broker.image();
     let mut scatter = Scatter::default();
     let mut names: Vec<(StrBytes, i32)> = Vec::new();
@@ -85,7 +85,7 @@ pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answ
         let reserve = broker.options().disk_reserve_bytes.to_be_bytes();
         response.unknown_tagged_fields.insert(RESERVE_TAG, reserve.to_vec().into());
     }
-    Answer::Message(ResponseKind::DescribeLogDirs(response))
+    Response::Message(ResponseKind::DescribeLogDirs(response))
 }
 
 type Topics = BTreeMap<StrBytes, Vec<DescribeLogDirsPartition>>;

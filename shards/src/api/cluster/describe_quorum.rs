@@ -30,7 +30,7 @@ pub(crate) async fn handle<A: Admin>(
         for asked in &topic.partitions {
             let known = topic.topic_name.as_str() == METADATA_LOG && asked.partition_index == 0;
             if known && std::mem::replace(&mut nodes_asked_for, true) {
-                // Its answer is far larger than its name.
+                // Its response is far larger than its name.
                 continue;
             }
             partitions.push(match known {
@@ -38,8 +38,8 @@ pub(crate) async fn handle<A: Admin>(
                 false => unknown(version, asked.partition_index),
             });
         }
-        let answer = TopicData::default().with_topic_name(topic.topic_name);
-        topics.push(answer.with_partitions(partitions));
+        let reply = TopicData::default().with_topic_name(topic.topic_name);
+        topics.push(reply.with_partitions(partitions));
     }
     let response = DescribeQuorumResponse::default().with_error_message(None).with_topics(topics);
     if version < 2 || !nodes_asked_for {

@@ -19,7 +19,7 @@ use crate::api::errors::Refusal;
 
 type Results<'a> = Vec<(&'a FeatureUpdateKey, Result<(), Refusal>)>;
 
-/// Raises the format level if the request asks for that, and answers the rest as [`handle`] does.
+/// Raises the format level if the request asks for that, and responds to the rest as [`handle`] does.
 pub(crate) async fn carry_out<A: Admin>(
     admin: &A,
     version: i16,
@@ -56,7 +56,7 @@ fn results<'a, A: Admin>(admin: &A, request: &'a UpdateFeaturesRequest) -> Resul
 fn response(version: i16, results: Results<'_>) -> UpdateFeaturesResponse {
     let response = UpdateFeaturesResponse::default().with_error_message(None);
     if version >= 2 {
-        // One answer for all of them: the first refusal.
+        // One response for all of them: the first refusal.
         return match results.into_iter().find_map(|(_, result)| result.err()) {
             None => response,
             Some(refusal) => {
@@ -65,13 +65,13 @@ fn response(version: i16, results: Results<'_>) -> UpdateFeaturesResponse {
         };
     }
     let results = results.into_iter().map(|(asked, result)| {
-        let answer = UpdatableFeatureResult::default()
+        let reply = UpdatableFeatureResult::default()
             .with_feature(asked.feature.clone())
             .with_error_message(None);
         match result {
-            Ok(()) => answer,
+            Ok(()) => reply,
             Err(refusal) => {
-                answer.with_error_code(refusal.code.code()).with_error_message(refusal.text())
+                reply.with_error_code(refusal.code.code()).with_error_message(refusal.text())
             }
         }
     });

@@ -1,6 +1,6 @@
 //! AlterConfigs (key 33), versions 0 to 2. KIP-133. Replaces everything that was set on a resource.
 //!
-//! Departure: DescribeConfigs shows the change as soon as this request is answered (in Kafka, a
+//! Departure: DescribeConfigs shows the change as soon as this request gets a response (in Kafka, a
 //! moment later).
 
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};

@@ -1,7 +1,7 @@
 //! DescribeConfigs (key 32), versions 1 to 4. KIP-133, KIP-226 (synonyms), KIP-569 (types and
 //! documentation), KIP-714 and KIP-1043 (client metrics, groups).
 //!
-//! Departures: entries are sorted by name; a resource that is named twice has one answer.
+//! Departures: entries are sorted by name; a resource that is named twice has one response.
 
 use std::collections::BTreeSet;
 
@@ -23,11 +23,11 @@ use crate::api::steps;
 use crate::config::topic::{self, Described};
 use crate::config::{broker, client_metrics, group, BrokerView, Type};
 
-/// The most configurations in an answer: all those of 28,000 topics.
+/// The most configurations in a response: all those of 28,000 topics.
 const ENTRIES_MAX: usize = 1 << 20;
 /// Long values count as one further configuration for each multiple of this size.
 const ENTRY_BYTES: usize = 64;
-/// The most resources besides topics. Any name of a group has an answer, so no state limits their number.
+/// The most resources besides topics. Any name of a group has a response, so no state limits their number.
 const OTHERS_MAX: usize = 10_000;
 
 /// Kafka's numbers for the types of resources.
@@ -45,7 +45,7 @@ pub(in crate::api) async fn handle<A: Admin>(
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let image = admin.image();
-    // An answer is far larger than its question, so a resource that is named many times has one.
+    // A response is far larger than its question, so a resource that is named many times has one.
     let mut known = BTreeSet::new();
     let asked = request.resources.iter();
     let asked = asked.filter(|it| known.insert((it.resource_type, it.resource_name.as_str())));

@@ -1,7 +1,7 @@
 //! ConsumerGroupDescribe (key 69), versions 0 and 1. KIP-848, KIP-1099 (the type of a member, 1).
 //!
 //! A classic group is not found, so that clients ask DescribeGroups. Departure: a group that is named
-//! twice has one answer.
+//! twice has one response.
 
 use coordinators::by_topic;
 use coordinators::consumer_groups::consumer_protocol::{

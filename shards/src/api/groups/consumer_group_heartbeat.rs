@@ -2,7 +2,7 @@
 //! id, and may subscribe by a regular expression, 1).
 
 use coordinators::by_topic;
-use coordinators::consumer_groups::consumer_protocol::{ConsumerAnswer, ConsumerHeartbeat, JOIN};
+use coordinators::consumer_groups::consumer_protocol::{ConsumerHeartbeat, ConsumerResponse, JOIN};
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::consumer_groups::types::GroupError;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -45,7 +45,7 @@ pub(crate) async fn handle<G: Groups>(
         }),
     };
     match send(groups, groups.holder(context), heartbeat).await {
-        Ok(answer) => shown(answer).with_member_id(Some(wire(member_id))),
+        Ok(response) => shown(response).with_member_id(Some(wire(member_id))),
         Err(error) => ConsumerGroupHeartbeatResponse::default()
             .with_error_code(code(error))
             .with_error_message(Some(wire(error.to_string()))),
@@ -56,7 +56,7 @@ async fn send<G: Groups>(
     groups: &G,
     user: Option<net::holders::Holder>,
     heartbeat: ConsumerHeartbeat,
-) -> Result<ConsumerAnswer, GroupError> {
+) -> Result<ConsumerResponse, GroupError> {
     let (shard_group, partition) = home(groups, &heartbeat.group)?;
     groups
         .on_coordinator(shard_group, async move |it: Coordinators| {
@@ -65,14 +65,14 @@ async fn send<G: Groups>(
         .await
 }
 
-fn shown(answer: ConsumerAnswer) -> ConsumerGroupHeartbeatResponse {
+fn shown(response: ConsumerResponse) -> ConsumerGroupHeartbeatResponse {
     let topic =
         |(id, numbers)| TopicPartitions::default().with_topic_id(id).with_partitions(numbers);
-    let assignment = answer.assignment.map(|it| {
+    let assignment = response.assignment.map(|it| {
         Assignment::default().with_topic_partitions(by_topic(it).into_iter().map(topic).collect())
     });
     ConsumerGroupHeartbeatResponse::default()
-        .with_member_epoch(answer.epoch)
-        .with_heartbeat_interval_ms(answer.heartbeat_interval_ms)
+        .with_member_epoch(response.epoch)
+        .with_heartbeat_interval_ms(response.heartbeat_interval_ms)
         .with_assignment(assignment)
 }

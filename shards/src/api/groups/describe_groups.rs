@@ -1,7 +1,7 @@
 //! DescribeGroups (key 15), versions 0 to 6. KIP-430 (operations, 3), KIP-345 (instance ids, 4),
 //! KIP-1043 (an unknown group is an error, 6; before, a dead group).
 //!
-//! Departure: a group that is named twice has one answer.
+//! Departure: a group that is named twice has one response.
 
 use indexmap::IndexSet;
 
@@ -30,7 +30,7 @@ pub(crate) async fn handle<G: Groups>(
         false => NO_OPERATIONS,
     };
     let mut described = Vec::new();
-    // An answer may be far larger than its question, so a group that is named many times has one.
+    // A response may be far larger than its question, so a group that is named many times has one.
     let mut known = IndexSet::new();
     for name in request.groups {
         if !known.insert(name.clone()) {

@@ -3,7 +3,7 @@
 //! (skip the assignment, 9).
 
 use coordinators::consumer_groups::coordinator::check_group_and_session;
-use coordinators::consumer_groups::types::{Join, JoinAnswer, JoinedMember};
+use coordinators::consumer_groups::types::{Join, JoinResponse, JoinedMember};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -42,9 +42,9 @@ pub(crate) async fn handle<G: Groups>(
     let config = BrokerConfig::resolve(groups.settings(), &groups.image());
     let limits_ms = config.group_min_session_timeout_ms..=config.group_max_session_timeout_ms;
     if let Err(error) = check_group_and_session(&join, limits_ms) {
-        return response(version, JoinAnswer::error(&join.member_id, error));
+        return response(version, JoinResponse::error(&join.member_id, error));
     }
-    let answer = match home(groups, &join.group) {
+    let reply = match home(groups, &join.group) {
         Ok((shard_group, partition)) => {
             let (reason, user) = (owned_option(&request.reason), groups.holder(context));
             let call = move |coordinators: coordinators::consumer_groups::runtime::Coordinators| async move {
@@ -53,26 +53,26 @@ pub(crate) async fn handle<G: Groups>(
             };
             groups.on_coordinator(shard_group, call).await
         }
-        Err(error) => JoinAnswer::error("", error),
+        Err(error) => JoinResponse::error("", error),
     };
-    response(version, answer)
+    response(version, reply)
 }
 
-fn response(version: i16, answer: JoinAnswer) -> JoinGroupResponse {
-    let protocol = match answer.protocol {
+fn response(version: i16, response: JoinResponse) -> JoinGroupResponse {
+    let protocol = match response.protocol {
         // Nullable from version 7 on.
         None if version < 7 => Some(StrBytes::default()),
         protocol => wire_option(protocol),
     };
     JoinGroupResponse::default()
-        .with_error_code(answer.error.map_or(0, code))
-        .with_generation_id(answer.generation)
-        .with_protocol_type(wire_option(answer.protocol_type))
+        .with_error_code(response.error.map_or(0, code))
+        .with_generation_id(response.generation)
+        .with_protocol_type(wire_option(response.protocol_type))
         .with_protocol_name(protocol)
-        .with_leader(wire(answer.leader))
-        .with_skip_assignment(answer.skip_assignment)
-        .with_member_id(wire(answer.member_id))
-        .with_members(answer.members.into_iter().map(member).collect())
+        .with_leader(wire(response.leader))
+        .with_skip_assignment(response.skip_assignment)
+        .with_member_id(wire(response.member_id))
+        .with_members(response.members.into_iter().map(member).collect())
 }
 
 fn member(member: JoinedMember) -> JoinGroupResponseMember {

@@ -3,7 +3,7 @@
 //! A group belongs to a partition of `__consumer_offsets`. Handlers translate a request into the
 //! coordinator's types (with copies, because a slice would keep the connection's buffer in memory
 //! as long as the group exists), send it to the shard that owns the partition, and encode the
-//! answer. They run on the shard of the connection.
+//! response. They run on the shard of the connection.
 
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;

@@ -42,7 +42,7 @@ pub(crate) async fn handle<G: Groups>(
         let partitions = partitions.collect();
         OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(partitions)
     });
-    // A topic without partitions in the request is not part of the answer.
+    // A topic without partitions in the request is not part of the response.
     let topics = topics.filter(|topic| !topic.partitions.is_empty());
     OffsetDeleteResponse::default().with_topics(topics.collect())
 }

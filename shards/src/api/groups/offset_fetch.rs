@@ -24,7 +24,7 @@ use crate::api::names::{topic_in, topic_name};
 /// From this version on, a request contains several groups.
 const BATCHED: i16 = 8;
 const TOPIC_IDS_SINCE: i16 = 10;
-/// From this version on, the answer has a top-level error.
+/// From this version on, the response has a top-level error.
 const TOP_LEVEL_ERROR: i16 = 2;
 
 type Asked = Option<Vec<(String, Vec<i32>)>>;
@@ -35,7 +35,7 @@ pub(crate) async fn handle<G: Groups>(
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     if version >= BATCHED {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         // An offset may be far larger than its name, so a group that is named again gets only new partitions.
         let mut known: BTreeMap<_, Known> = BTreeMap::new();
         for group in request.groups {
@@ -43,10 +43,10 @@ pub(crate) async fn handle<G: Groups>(
             if group.topics.is_none() && std::mem::replace(&mut known.has_all, true) {
                 continue;
             }
-            answers
+            responses
                 .push(one_of_several(groups, version, request.require_stable, group, known).await);
         }
-        return OffsetFetchResponse::default().with_groups(answers);
+        return OffsetFetchResponse::default().with_groups(responses);
     }
     let asked = request.topics.map(|topics| {
         Known::default()
@@ -127,7 +127,7 @@ async fn one_of_several<G: Groups>(
     let member =
         is_member.then(|| (owned(&request.member_id.unwrap_or_default()), request.member_epoch));
     let outcome = fetch(groups, owned(&request.group_id.0), member, asked, stable).await;
-    let answer = OffsetFetchResponseGroup::default().with_group_id(request.group_id);
+    let response = OffsetFetchResponseGroup::default().with_group_id(request.group_id);
     let with_id = |topic: OffsetFetchResponseTopics| {
         if !by_id {
             return Some(topic);
@@ -136,10 +136,10 @@ async fn one_of_several<G: Groups>(
         Some(topic.with_topic_id(id))
     };
     match outcome {
-        Ok(topics) => answer.with_topics(
+        Ok(topics) => response.with_topics(
             topics.into_iter().map(new_topic).filter_map(with_id).chain(unknown).collect(),
         ),
-        Err(error) => answer.with_error_code(code(error)),
+        Err(error) => response.with_error_code(code(error)),
     }
 }
 
@@ -184,7 +184,7 @@ fn shown(value: Option<OffsetValue>) -> (i64, i32, Option<StrBytes>) {
 }
 
 fn old_topic(topic: FetchedTopic, error_code: i16) -> OffsetFetchResponseTopic {
-    let answer = OffsetFetchResponseTopic::default().with_name(topic_name(&topic.topic));
+    let response = OffsetFetchResponseTopic::default().with_name(topic_name(&topic.topic));
     let partitions = partitions(topic, error_code).map(|(number, value, error_code)| {
         let (offset, epoch, metadata) = shown(value);
         OffsetFetchResponsePartition::default()
@@ -194,12 +194,12 @@ fn old_topic(topic: FetchedTopic, error_code: i16) -> OffsetFetchResponseTopic {
             .with_metadata(metadata)
             .with_error_code(error_code)
     });
-    answer.with_partitions(partitions.collect())
+    response.with_partitions(partitions.collect())
 }
 
 fn new_topic(topic: FetchedTopic) -> OffsetFetchResponseTopics {
-    let answer = OffsetFetchResponseTopics::default().with_name(topic_name(&topic.topic));
-    answer.with_partitions(
+    let response = OffsetFetchResponseTopics::default().with_name(topic_name(&topic.topic));
+    response.with_partitions(
         partitions(topic, 0)
             .map(|(number, value, code)| new_partition(number, value, code))
             .collect(),

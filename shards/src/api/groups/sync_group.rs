@@ -1,7 +1,7 @@
 //! SyncGroup (key 14), versions 0 to 5. KIP-345 (static members, 3), KIP-559 (protocol type and
 //! name, 5: there they must be given).
 
-use coordinators::consumer_groups::types::{GroupError, Sync, SyncAnswer};
+use coordinators::consumer_groups::types::{GroupError, Sync, SyncResponse};
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::{code, copied, home_of_members, owned, owned_option, wire_option, Groups};
@@ -24,8 +24,8 @@ pub(crate) async fn handle<G: Groups>(
             .map(|one| (owned(&one.member_id), copied(&one.assignment)))
             .collect(),
     };
-    let answer = if version >= 5 && (sync.protocol_type.is_none() || sync.protocol.is_none()) {
-        SyncAnswer::error(GroupError::InconsistentGroupProtocol)
+    let response = if version >= 5 && (sync.protocol_type.is_none() || sync.protocol.is_none()) {
+        SyncResponse::error(GroupError::InconsistentGroupProtocol)
     } else {
         match home_of_members(groups, &sync.group) {
             Ok((shard_group, partition)) => {
@@ -35,12 +35,12 @@ pub(crate) async fn handle<G: Groups>(
                     };
                 groups.on_coordinator(shard_group, call).await
             }
-            Err(error) => SyncAnswer::error(error),
+            Err(error) => SyncResponse::error(error),
         }
     };
     SyncGroupResponse::default()
-        .with_error_code(answer.error.map_or(0, code))
-        .with_protocol_type(wire_option(answer.protocol_type))
-        .with_protocol_name(wire_option(answer.protocol))
-        .with_assignment(answer.assignment)
+        .with_error_code(response.error.map_or(0, code))
+        .with_protocol_type(wire_option(response.protocol_type))
+        .with_protocol_name(wire_option(response.protocol))
+        .with_assignment(response.assignment)
 }

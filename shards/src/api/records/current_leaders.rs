@@ -31,7 +31,7 @@ pub(super) fn awaits_successor(
         && group.is_some_and(|group| cluster.leadership(group).leader == Some(cluster.nodes.own()))
 }
 
-/// The leaders that one answer names, with their addresses.
+/// The leaders that one response names, with their addresses.
 pub(crate) struct CurrentLeaders<'a> {
     cluster: &'a ClusterView,
     options: &'a Options,

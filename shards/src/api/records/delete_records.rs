@@ -1,7 +1,7 @@
 //! DeleteRecords (key 21), versions 0 to 2.
 //!
 //! KIP-107. The new log start is a committed entry of the partition's group, so that every
-//! replica agrees and deleted records never come back; the answer comes after its commit.
+//! replica agrees and deleted records never come back; the response comes after its commit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, ResponseKind, TopicName};
-use net::{Answer, ErrorCode, Request};
+use net::{ErrorCode, Request, Response};
 use rt::Shard;
 use wal::GroupId;
 
@@ -25,9 +25,9 @@ use crate::shard::Broker;
 const HIGH_WATERMARK: i64 = -1;
 
 /// (error, log start)
-type DeletionAnswer = (ErrorCode, i64);
+type DeletionResponse = (ErrorCode, i64);
 
-pub(crate) async fn handle(broker: Broker, _: Request, body: DeleteRecordsRequest) -> Answer {
+pub(crate) async fn handle(broker: Broker, _: Request, body: DeleteRecordsRequest) -> Response {
     let image = broker.image();
     let timeout_ms = u64::try_from(body.timeout_ms).unwrap_or(0);
     let group = |topic: &TopicName, number| Some(image.topic(topic)?.partition(number)?.group);
@@ -45,25 +45,25 @@ pub(crate) async fn handle(broker: Broker, _: Request, body: DeleteRecordsReques
     let found = BTreeMap::from_iter(offsets.into_keys().zip(scatter.send(&broker, delete).await));
     let mut response = DeleteRecordsResponse::default();
     for topic in &body.topics {
-        let mut answered = DeleteRecordsTopicResult::default();
-        answered.name = TopicName(topic.name.0.clone());
+        let mut topic_response = DeleteRecordsTopicResult::default();
+        topic_response.name = TopicName(topic.name.0.clone());
         for asked in &topic.partitions {
             let unknown = (ErrorCode::UnknownTopicOrPartition, -1);
             let (error, log_start) =
                 group(&topic.name, asked.partition_index).map_or(unknown, |it| found[&it]);
-            answered.partitions.push(
+            topic_response.partitions.push(
                 DeleteRecordsPartitionResult::default()
                     .with_partition_index(asked.partition_index)
                     .with_error_code(error.code())
                     .with_low_watermark(log_start),
             );
         }
-        response.topics.push(answered);
+        response.topics.push(topic_response);
     }
-    Answer::Message(ResponseKind::DeleteRecords(response))
+    Response::Message(ResponseKind::DeleteRecords(response))
 }
 
-async fn delete(broker: Broker, asks: Vec<Ask<(i64, u64)>>) -> Vec<(usize, DeletionAnswer)> {
+async fn delete(broker: Broker, asks: Vec<Ask<(i64, u64)>>) -> Vec<(usize, DeletionResponse)> {
     // All are proposed before the first one is awaited, so that they share one frame of the
     // write-ahead log.
     let started = asks.into_iter().map(|ask| {
@@ -84,7 +84,7 @@ async fn delete_one(
     group: GroupId,
     offset: i64,
     timeout_ms: u64,
-) -> DeletionAnswer {
+) -> DeletionResponse {
     let partition = match table.find(group) {
         Ok(partition) => partition,
         Err(error) => return (error, -1),

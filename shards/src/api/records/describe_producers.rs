@@ -1,7 +1,7 @@
 //! DescribeProducers (key 61), version 0. KIP-664. Shows the idempotent producers that a replica
 //! remembers, also if it follows.
 //!
-//! Departure: a partition that is named twice has one answer.
+//! Departure: a partition that is named twice has one response.
 
 use indexmap::IndexSet;
 
@@ -9,7 +9,7 @@ use kafka_protocol::messages::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
 use kafka_protocol::messages::{DescribeProducersRequest, ProducerId, ResponseKind, TopicName};
-use net::{Answer, ErrorCode, Request};
+use net::{ErrorCode, Request, Response};
 
 use crate::api::errors::Refusal;
 use crate::api::names::check_topic_name;
@@ -17,14 +17,14 @@ use crate::api::scatter::{Ask, Scatter};
 use crate::partition::producers::ActiveProducer;
 use crate::shard::Broker;
 
-type ProducersAnswer = Result<Vec<ActiveProducer>, Refusal>;
+type ProducersResponse = Result<Vec<ActiveProducer>, Refusal>;
 
 pub(crate) async fn handle(
     broker: Broker,
     _: Request,
     mut body: DescribeProducersRequest,
-) -> Answer {
-    // The answer may be far larger than the question, so a partition that is named many times has one.
+) -> Response {
+    // The response may be far larger than the question, so a partition that is named many times has one.
     let mut known = IndexSet::new();
     for topic in &mut body.topics {
         topic.partition_indexes.retain(|number| known.insert((topic.name.clone(), *number)));
@@ -36,8 +36,8 @@ pub(crate) async fn handle(
         let legal = check_topic_name(&topic.name.0);
         for number in &topic.partition_indexes {
             match (&legal, known.and_then(|topic| topic.partition(*number))) {
-                (Err(refusal), _) => scatter.answer(Err(refusal.clone())),
-                (Ok(()), None) => scatter.answer(Err(unknown())),
+                (Err(refusal), _) => scatter.add_response(Err(refusal.clone())),
+                (Ok(()), None) => scatter.add_response(Err(unknown())),
                 (Ok(()), Some(located)) => scatter.ask(&broker, located.group, ()),
             }
         }
@@ -45,11 +45,11 @@ pub(crate) async fn handle(
     let mut found = scatter.send(&broker, look_up).await.into_iter();
     let mut response = DescribeProducersResponse::default();
     for topic in &body.topics {
-        let mut answered = TopicResponse::default();
-        answered.name = TopicName(topic.name.0.clone());
+        let mut topic_response = TopicResponse::default();
+        topic_response.name = TopicName(topic.name.0.clone());
         for (number, found) in topic.partition_indexes.iter().zip(&mut found) {
             let partition = PartitionResponse::default().with_partition_index(*number);
-            answered.partitions.push(match found {
+            topic_response.partitions.push(match found {
                 Ok(producers) => {
                     partition.with_active_producers(producers.iter().map(shown).collect())
                 }
@@ -58,9 +58,9 @@ pub(crate) async fn handle(
                     .with_error_message(refusal.text()),
             });
         }
-        response.topics.push(answered);
+        response.topics.push(topic_response);
     }
-    Answer::Message(ResponseKind::DescribeProducers(response))
+    Response::Message(ResponseKind::DescribeProducers(response))
 }
 
 fn unknown() -> Refusal {
@@ -78,7 +78,7 @@ fn shown(producer: &ActiveProducer) -> ProducerState {
         .with_current_txn_start_offset(producer.txn_start_offset)
 }
 
-async fn look_up(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, ProducersAnswer)> {
+async fn look_up(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, ProducersResponse)> {
     let look = |ask: Ask<()>| match broker.partition(ask.group) {
         Some(partition) => (ask.slot, Ok(partition.borrow().producers().active().collect())),
         None => (ask.slot, Err(Refusal::bare(broker.partition_table().absent(ask.group)))),

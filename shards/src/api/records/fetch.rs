@@ -1,6 +1,6 @@
 //! Fetch (key 1), versions 4 to 18.
 //!
-//! KIP-74 (limits of the whole answer), KIP-227 (sessions), KIP-320 (epochs), KIP-392 (followers serve
+//! KIP-74 (limits of the whole response), KIP-227 (sessions), KIP-320 (epochs), KIP-392 (followers serve
 //! consumers), KIP-516 (topic ids from version 13), KIP-595 (diverging epoch), KIP-951 (current leader).
 //!
 //! Departures: only whole batches are sent. A fetch does not wait for `min_bytes` while a partition
@@ -19,9 +19,9 @@ use metadata::access::Rate;
 use net::clients::Sampled;
 use net::phases::{Phase, Stopwatch, Timed};
 use net::wire::{
-    encode_fetch, AbortedTransaction, EpochEnd, FetchAnswer, FetchPartition, FetchTopic,
+    encode_fetch, AbortedTransaction, EpochEnd, FetchPartition, FetchResponseBody, FetchTopic,
 };
-use net::{Answer, ApiKey, ErrorCode, Request};
+use net::{ApiKey, ErrorCode, Request, Response};
 use uuid::Uuid;
 
 use crate::api::authorization::Caller;
@@ -30,7 +30,7 @@ use crate::api::quotas;
 use crate::api::records::current_leaders::{
     awaits_successor, CurrentLeaders, SUCCESSOR_INTERVAL, SUCCESSOR_WAIT_MAX,
 };
-use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
+use crate::fetch::sessions::{Ask, LastResponse, Plan, SessionRequest, TopicKey};
 use crate::fetch::FetchedPartition;
 use crate::shard::health::{Failures, Operation};
 use crate::shard::stats::Stats;
@@ -48,7 +48,7 @@ const CONSUMER_IDS: [i32; 2] = [-1, -2];
 /// The time for the last read of a request that has waited until the end of its SASL session.
 const LAST_READ_MAX: Duration = Duration::from_secs(5);
 
-pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Answer {
+pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Response {
     let version = request.version;
     let replica = if version >= 15 { body.replica_state.replica_id } else { body.replica_id };
     let stranger = !CONSUMER_IDS.contains(&replica.0);
@@ -76,12 +76,12 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     }
     let quota = quotas::Quota::of(&broker, &request, Rate::Fetch);
     if let Some(throttle_time_ms @ 1..) = quota.as_ref().map(|it| it.charge(&request.context, 0)) {
-        // An empty answer cannot begin a session.
-        let answer = FetchAnswer {
+        // An empty response cannot begin a session.
+        let response = FetchResponseBody {
             throttle_time_ms,
             ..empty(if plan.incremental { plan.session_id } else { 0 })
         };
-        return Answer::Encoded(encode_fetch(answer, version));
+        return Response::Encoded(encode_fetch(response, version));
     }
     let burst_bytes = quota.map_or(u32::MAX, |it| it.burst() as u32);
     let mut limits = Limits::of(
@@ -96,13 +96,15 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     let consumer = consumer(&broker, &request, &body, stranger);
     let mut stopwatch = Stopwatch::since(broker.network().phases.sample(Timed::Fetch, now));
     let mut slots = Slots::new(broker.sessions(), broker.cluster(), consumer, &mut plan, now);
-    // Reserves the memory until this handler returns the answer; from then on the connection
+    // Reserves the memory until this handler returns the response; from then on the connection
     // accounts for it.
     let Some(_held) = read_until_enough(&broker, &mut slots, &limits, &mut stopwatch).await else {
-        return Answer::Close { reason: "a long Fetch has waited too long for memory" };
+        return Response::Close { reason: "a long Fetch has waited too long for memory" };
     };
     if session_end.is_some_and(|end| broker.shard().now() > end + LAST_READ_MAX) {
-        return Answer::Close { reason: "the session has expired while a Fetch waited for memory" };
+        return Response::Close {
+            reason: "the session has expired while a Fetch waited for memory",
+        };
     }
     let slots = slots.finish();
     let until = broker.shard().now() + SUCCESSOR_WAIT_MAX;
@@ -114,7 +116,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
         stopwatch.lap(broker.shard(), Phase::Replicas);
     }
     stopwatch.stop(&broker.network().phases, Timed::Fetch);
-    answer(&broker, &request, &plan, slots, read_committed)
+    response(&broker, &request, &plan, slots, read_committed)
 }
 
 fn consumer<'a>(
@@ -134,15 +136,15 @@ fn consumer<'a>(
     }
 }
 
-/// An answer with a top-level error and without topics.
-fn refuse(stats: &Stats, request: &Request, error: ErrorCode) -> Answer {
+/// A response with a top-level error and without topics.
+fn refuse(stats: &Stats, request: &Request, error: ErrorCode) -> Response {
     stats.count_error(&request.context, ApiKey::Fetch, error.code());
-    let answer = FetchAnswer { error, ..empty(0) };
-    Answer::Encoded(encode_fetch(answer, request.version))
+    let response = FetchResponseBody { error, ..empty(0) };
+    Response::Encoded(encode_fetch(response, request.version))
 }
 
-fn empty(session_id: i32) -> FetchAnswer {
-    FetchAnswer {
+fn empty(session_id: i32) -> FetchResponseBody {
+    FetchResponseBody {
         throttle_time_ms: 0,
         error: ErrorCode::None,
         session_id,
@@ -151,20 +153,21 @@ fn empty(session_id: i32) -> FetchAnswer {
     }
 }
 
-/// Builds the answer from what was read. An incremental answer contains only partitions that have
+/// Builds the response from what was read. An incremental response contains only partitions that have
 /// changed.
-fn answer(
+fn response(
     broker: &Broker,
     request: &Request,
     plan: &Plan,
     slots: Vec<Slot>,
     read_committed: bool,
-) -> Answer {
-    let mut answer = empty(plan.session_id);
+) -> Response {
+    let mut response = empty(plan.session_id);
     let mut bytes = 0;
     let mut leaders = CurrentLeaders::new(broker.cluster(), broker.options(), &request.context);
     for Slot { topic, partition, group, found, .. } in slots {
-        let told = LastAnswer { high_watermark: found.high_watermark, log_start: found.log_start };
+        let told =
+            LastResponse { high_watermark: found.high_watermark, log_start: found.log_start };
         let has_news = !found.records.is_empty() || found.ends_wait() || !found.error.is_none();
         let mut sessions = broker.sessions().borrow_mut();
         let changed = sessions.note(plan.session_id, &topic, partition, told, has_news);
@@ -183,27 +186,27 @@ fn answer(
         };
         let data = partition_data(partition, found, read_committed);
         let data = FetchPartition { current_leader, ..data };
-        match answer.topics.last_mut().filter(|last| is_topic(last, &topic)) {
+        match response.topics.last_mut().filter(|last| is_topic(last, &topic)) {
             Some(last) => last.partitions.push(data),
             None => {
                 let (name, id) = match topic {
                     TopicKey::Name(name) => (StrBytes::from_string(name), Uuid::nil()),
                     TopicKey::Id(id) => (StrBytes::default(), id),
                 };
-                answer.topics.push(FetchTopic { name, id, partitions: vec![data] });
+                response.topics.push(FetchTopic { name, id, partitions: vec![data] });
             }
         }
     }
-    answer.throttle_time_ms = quotas::charge(broker, request, Rate::Fetch, bytes);
+    response.throttle_time_ms = quotas::charge(broker, request, Rate::Fetch, bytes);
     broker.stats().fetched(bytes as u64);
-    answer.node_endpoints = leaders.endpoints();
-    Answer::Encoded(encode_fetch(answer, request.version))
+    response.node_endpoints = leaders.endpoints();
+    Response::Encoded(encode_fetch(response, request.version))
 }
 
-fn is_topic(answered: &FetchTopic, topic: &TopicKey) -> bool {
+fn is_topic(topic_response: &FetchTopic, topic: &TopicKey) -> bool {
     match topic {
-        TopicKey::Name(name) => *answered.name == **name,
-        TopicKey::Id(id) => answered.id == *id,
+        TopicKey::Name(name) => *topic_response.name == **name,
+        TopicKey::Id(id) => topic_response.id == *id,
     }
 }
 

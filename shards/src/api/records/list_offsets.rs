@@ -13,7 +13,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ResponseKind, TopicName};
 use log::{Offset, TimeHit};
-use net::{Answer, ErrorCode, Request};
+use net::{ErrorCode, Request, Response};
 use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
@@ -52,27 +52,27 @@ struct OffsetQuery {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct OffsetAnswer {
+struct OffsetResponse {
     error: ErrorCode,
     timestamp: i64,
     offset: i64,
     epoch: i32,
 }
 
-impl OffsetAnswer {
-    const NONE: OffsetAnswer =
-        OffsetAnswer { error: ErrorCode::None, timestamp: -1, offset: -1, epoch: -1 };
+impl OffsetResponse {
+    const NONE: OffsetResponse =
+        OffsetResponse { error: ErrorCode::None, timestamp: -1, offset: -1, epoch: -1 };
 
-    fn failed(error: ErrorCode) -> OffsetAnswer {
-        OffsetAnswer { error, ..OffsetAnswer::NONE }
+    fn failed(error: ErrorCode) -> OffsetResponse {
+        OffsetResponse { error, ..OffsetResponse::NONE }
     }
 
-    fn at(offset: i64, timestamp: i64, epoch: i32) -> OffsetAnswer {
-        OffsetAnswer { error: ErrorCode::None, timestamp, offset, epoch }
+    fn at(offset: i64, timestamp: i64, epoch: i32) -> OffsetResponse {
+        OffsetResponse { error: ErrorCode::None, timestamp, offset, epoch }
     }
 }
 
-pub(crate) async fn handle(broker: Broker, request: Request, body: ListOffsetsRequest) -> Answer {
+pub(crate) async fn handle(broker: Broker, request: Request, body: ListOffsetsRequest) -> Response {
     let version = request.version;
     let image = broker.image();
     let duplicates = duplicates(&body);
@@ -85,13 +85,13 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: ListOffsetsRe
             let key = (topic.name.0.as_str(), partition.partition_index);
             let located = known.and_then(|topic| topic.partition(partition.partition_index));
             let Some(located) = located else {
-                scatter.answer(OffsetAnswer::failed(ErrorCode::UnknownTopicOrPartition));
+                scatter.add_response(OffsetResponse::failed(ErrorCode::UnknownTopicOrPartition));
                 continue;
             };
             if duplicates.contains(&key) || !(0..=1).contains(&body.isolation_level) {
-                scatter.answer(OffsetAnswer::failed(ErrorCode::InvalidRequest));
+                scatter.add_response(OffsetResponse::failed(ErrorCode::InvalidRequest));
             } else if since(partition.timestamp).is_none_or(|first| version < first) {
-                scatter.answer(OffsetAnswer::failed(ErrorCode::UnsupportedVersion));
+                scatter.add_response(OffsetResponse::failed(ErrorCode::UnsupportedVersion));
             } else {
                 let what = OffsetQuery {
                     timestamp: partition.timestamp,
@@ -103,7 +103,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: ListOffsetsRe
         }
     }
     let found = scatter.send(&broker, look_up).await;
-    answer(&body, version, found)
+    response(&body, version, found)
 }
 
 fn duplicates(body: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
@@ -120,12 +120,12 @@ fn duplicates(body: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
     twice
 }
 
-fn answer(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetAnswer>) -> Answer {
+fn response(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetResponse>) -> Response {
     let mut found = found.into_iter();
     let mut response = ListOffsetsResponse::default();
     for topic in &body.topics {
-        let mut answered = ListOffsetsTopicResponse::default();
-        answered.name = TopicName(topic.name.0.clone());
+        let mut topic_response = ListOffsetsTopicResponse::default();
+        topic_response.name = TopicName(topic.name.0.clone());
         for partition in &topic.partitions {
             let Some(one) = found.next() else { break };
             // The codec refuses an epoch in a version that has no field for it.
@@ -135,7 +135,7 @@ fn answer(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetAnswer>) -> 
                 ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
                 error => error,
             };
-            answered.partitions.push(
+            topic_response.partitions.push(
                 ListOffsetsPartitionResponse::default()
                     .with_partition_index(partition.partition_index)
                     .with_error_code(error.code())
@@ -144,13 +144,13 @@ fn answer(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetAnswer>) -> 
                     .with_leader_epoch(epoch),
             );
         }
-        response.topics.push(answered);
+        response.topics.push(topic_response);
     }
-    Answer::Message(ResponseKind::ListOffsets(response))
+    Response::Message(ResponseKind::ListOffsets(response))
 }
 
 /// Runs on the shard that owns the partitions.
-async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, OffsetAnswer)> {
+async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, OffsetResponse)> {
     let mut all = Vec::with_capacity(asks.len());
     let mut yielder = steps::yielder(broker.shard());
     for some in asks.chunks(GROUPS_MAX) {
@@ -159,7 +159,7 @@ async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, Off
             yielder.step().await;
             let found = match doubtful.contains(&ask.group) {
                 false => look_up_one(broker.partition_table(), ask.group, &ask.what).await,
-                true => OffsetAnswer::failed(ErrorCode::OffsetNotAvailable),
+                true => OffsetResponse::failed(ErrorCode::OffsetNotAvailable),
             };
             all.push((ask.slot, found));
         }
@@ -182,22 +182,22 @@ async fn doubtful(broker: &Broker, asks: &[Ask<OffsetQuery>]) -> BTreeSet<GroupI
     groups.iter().zip(outcomes).filter(|(_, it)| *it != (true, true)).map(|(it, _)| *it).collect()
 }
 
-async fn look_up_one(table: &PartitionTable, group: GroupId, ask: &OffsetQuery) -> OffsetAnswer {
+async fn look_up_one(table: &PartitionTable, group: GroupId, ask: &OffsetQuery) -> OffsetResponse {
     let partition = match table.find(group) {
         Ok(partition) => partition,
-        Err(error) => return OffsetAnswer::failed(error),
+        Err(error) => return OffsetResponse::failed(error),
     };
     let (log, end, epoch) = {
         let partition = partition.borrow();
         if let Some(error) = epoch_error(&partition, ask.current_leader_epoch) {
-            return OffsetAnswer::failed(error);
+            return OffsetResponse::failed(error);
         }
         // A new leader does not know yet what earlier leaders committed, and an isolated one what
         // later leaders did. The records that an isolated leader has can be read from their start.
         let is_start = matches!(ask.timestamp, EARLIEST | EARLIEST_LOCAL);
         let knows = partition.is_leader() || (is_start && partition.is_isolated());
         if !knows {
-            return OffsetAnswer::failed(ErrorCode::OffsetNotAvailable);
+            return OffsetResponse::failed(ErrorCode::OffsetNotAvailable);
         }
         let end = if ask.read_committed {
             partition.last_stable_offset()
@@ -207,13 +207,13 @@ async fn look_up_one(table: &PartitionTable, group: GroupId, ask: &OffsetQuery) 
         (partition.log().clone(), end, partition.leader_epoch())
     };
     let hit = match ask.timestamp {
-        LATEST => return OffsetAnswer::at(end, -1, epoch),
+        LATEST => return OffsetResponse::at(end, -1, epoch),
         EARLIEST if log.remote_start().is_some() => {
-            return OffsetAnswer::at(partition.borrow().log_start(), -1, -1)
+            return OffsetResponse::at(partition.borrow().log_start(), -1, -1)
         }
         EARLIEST | EARLIEST_LOCAL => {
             let start = log.log_start();
-            return OffsetAnswer::at(start.0, -1, log.epoch_at(start).unwrap_or(epoch));
+            return OffsetResponse::at(start.0, -1, log.epoch_at(start).unwrap_or(epoch));
         }
         LATEST_TIERED | EARLIEST_NOT_TIERED => {
             let partition = partition.borrow();
@@ -222,17 +222,17 @@ async fn look_up_one(table: &PartitionTable, group: GroupId, ask: &OffsetQuery) 
                 .filter(|it| partition.config().tiering.is_enabled && it.start < it.sealed);
             let offset = state.map(|it| it.sealed - i64::from(ask.timestamp == LATEST_TIERED));
             let at =
-                |offset| OffsetAnswer::at(offset, -1, log.epoch_at(Offset(offset)).unwrap_or(-1));
-            return offset.map_or(OffsetAnswer::NONE, at);
+                |offset| OffsetResponse::at(offset, -1, log.epoch_at(Offset(offset)).unwrap_or(-1));
+            return offset.map_or(OffsetResponse::NONE, at);
         }
         time => search(&partition, time, end).await,
     };
     match hit {
-        Ok(Some(hit)) if ask.read_committed && hit.offset.0 >= end => OffsetAnswer::NONE,
+        Ok(Some(hit)) if ask.read_committed && hit.offset.0 >= end => OffsetResponse::NONE,
         Ok(Some(TimeHit { offset, timestamp, epoch })) => {
-            OffsetAnswer::at(offset.0, timestamp, epoch)
+            OffsetResponse::at(offset.0, timestamp, epoch)
         }
-        Ok(None) => OffsetAnswer::NONE,
-        Err(error) => OffsetAnswer::failed(error),
+        Ok(None) => OffsetResponse::NONE,
+        Err(error) => OffsetResponse::failed(error),
     }
 }

@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, ResponseKind, TopicName};
-use net::{Answer, ErrorCode, Request};
+use net::{ErrorCode, Request, Response};
 use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
@@ -24,20 +24,20 @@ struct EpochQuery {
 }
 
 /// (error, epoch, end offset)
-type EpochAnswer = (ErrorCode, i32, i64);
+type EpochResponse = (ErrorCode, i32, i64);
 
 pub(crate) async fn handle(
     broker: Broker,
     _: Request,
     body: OffsetForLeaderEpochRequest,
-) -> Answer {
+) -> Response {
     let image = broker.image();
     let mut scatter = Scatter::default();
     for topic in &body.topics {
         let known = image.topic(&topic.topic.0);
         for asked in &topic.partitions {
             match known.and_then(|topic| topic.partition(asked.partition)) {
-                None => scatter.answer((ErrorCode::UnknownTopicOrPartition, -1, -1)),
+                None => scatter.add_response((ErrorCode::UnknownTopicOrPartition, -1, -1)),
                 Some(located) => {
                     let what = EpochQuery {
                         leader_epoch: asked.leader_epoch,
@@ -51,10 +51,10 @@ pub(crate) async fn handle(
     let mut found = scatter.send(&broker, look_up).await.into_iter();
     let mut response = OffsetForLeaderEpochResponse::default();
     for topic in &body.topics {
-        let mut answered = OffsetForLeaderTopicResult::default();
-        answered.topic = TopicName(topic.topic.0.clone());
+        let mut topic_response = OffsetForLeaderTopicResult::default();
+        topic_response.topic = TopicName(topic.topic.0.clone());
         for (asked, (error, epoch, end)) in topic.partitions.iter().zip(&mut found) {
-            answered.partitions.push(
+            topic_response.partitions.push(
                 EpochEndOffset::default()
                     .with_partition(asked.partition)
                     .with_error_code(error.code())
@@ -62,12 +62,12 @@ pub(crate) async fn handle(
                     .with_end_offset(end),
             );
         }
-        response.topics.push(answered);
+        response.topics.push(topic_response);
     }
-    Answer::Message(ResponseKind::OffsetForLeaderEpoch(response))
+    Response::Message(ResponseKind::OffsetForLeaderEpoch(response))
 }
 
-async fn look_up(broker: Broker, asks: Vec<Ask<EpochQuery>>) -> Vec<(usize, EpochAnswer)> {
+async fn look_up(broker: Broker, asks: Vec<Ask<EpochQuery>>) -> Vec<(usize, EpochResponse)> {
     let mut all = Vec::with_capacity(asks.len());
     let needs_majority = |ask: &&Ask<EpochQuery>| {
         let partition = broker.partition(ask.group);
@@ -90,7 +90,7 @@ fn look_up_one(
     broker: &Broker,
     ask: &Ask<EpochQuery>,
     confirmed: &BTreeSet<GroupId>,
-) -> EpochAnswer {
+) -> EpochResponse {
     let Some(partition) = broker.partition(ask.group) else {
         return (broker.partition_table().absent(ask.group), -1, -1);
     };

@@ -8,8 +8,8 @@
 //! shards; the connection starts its next request when they are sent, so that requests overlap but
 //! keep their order. Sequences and offsets are decided on the owning shard.
 //!
-//! Departures: Null records are answered with
-//! INVALID_RECORD (Kafka never answers). A transactional batch that is malformed does not
+//! Departures: Null records get a response with
+//! INVALID_RECORD (Kafka never responds). A transactional batch that is malformed does not
 //! add its partition to the transaction (KIP-890, version 12). A batch that would overtake the
 //! retry of its producer's previous batch gets NOT_ENOUGH_REPLICAS once
 //! (`partition/failed_batches.rs`), and so do the batches in flight of a producer without
@@ -33,7 +33,7 @@ use net::batch::Batch;
 use net::produce::Reply;
 use net::retry_order::Sent;
 use net::wire::{Leader, ProducePartition, RefusedRecord};
-use net::{Answer, ErrorCode, LocalFuture, Request};
+use net::{ErrorCode, LocalFuture, Request, Response};
 use wal::GroupId;
 
 use self::append::{conclude, Appender, Started};
@@ -47,14 +47,14 @@ use crate::shard::Broker;
 /// From this version on, clients do not send AddPartitionsToTxn.
 const ADDS_PARTITIONS_SINCE: i16 = 12;
 
-/// The answer for one partition.
+/// The response for one partition.
 #[derive(Clone, Debug)]
-struct PartitionAnswer {
+struct PartitionResponse {
     error: ErrorCode,
     base_offset: i64,
     log_append_time_ms: i64,
     log_start: i64,
-    /// Boxed, because an answer is moved several times and seldom has one.
+    /// Boxed, because a response is moved several times and seldom has one.
     explanation: Option<Box<Explanation>>,
 }
 
@@ -65,9 +65,9 @@ struct Explanation {
     message: Option<String>,
 }
 
-impl PartitionAnswer {
-    fn failed(error: ErrorCode, message: Option<String>) -> PartitionAnswer {
-        PartitionAnswer {
+impl PartitionResponse {
+    fn failed(error: ErrorCode, message: Option<String>) -> PartitionResponse {
+        PartitionResponse {
             error,
             base_offset: -1,
             log_append_time_ms: -1,
@@ -78,10 +78,10 @@ impl PartitionAnswer {
         }
     }
 
-    fn refused(refused: Refused, log_start: i64) -> PartitionAnswer {
+    fn refused(refused: Refused, log_start: i64) -> PartitionResponse {
         let Refused { error, record_errors, message, .. } = refused;
         let explanation = Some(Box::new(Explanation { record_errors, message }));
-        PartitionAnswer { explanation, log_start, ..PartitionAnswer::failed(error, None) }
+        PartitionResponse { explanation, log_start, ..PartitionResponse::failed(error, None) }
     }
 
     fn on_wire(self, index: i32, current_leader: Option<Leader>) -> ProducePartition {
@@ -108,7 +108,7 @@ impl PartitionAnswer {
 enum PartitionRequest {
     Append(Append),
     /// The batch is refused. The shard is asked only for the log start, which is part of the
-    /// answer.
+    /// response.
     Refuse(Refused),
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn handle(
     broker: Broker,
     request: Request,
     body: ProduceRequest,
-) -> LocalFuture<Answer> {
+) -> LocalFuture<Response> {
     Box::pin(async move {
         let queue = Queue::new(&broker, &request.context);
         if let Some(rest) = queue.start(&request, &body, broker.shard().now()) {
@@ -162,9 +162,9 @@ pub(crate) fn handle(
         }
         let mut response = BytesMut::new();
         match poll_fn(|context| queue.poll_oldest(context, &mut response)).await {
-            Reply::Written => Answer::Encoded(vec![response.freeze()]),
-            Reply::None => Answer::None,
-            Reply::Close { reason } => Answer::Close { reason },
+            Reply::Written => Response::Encoded(vec![response.freeze()]),
+            Reply::None => Response::None,
+            Reply::Close { reason } => Response::Close { reason },
         }
     })
 }
@@ -173,7 +173,7 @@ pub(crate) fn handle(
 fn append_all(
     broker: Broker,
     asks: Vec<Ask<PartitionRequest>>,
-) -> impl Future<Output = Vec<(usize, PartitionAnswer)>> {
+) -> impl Future<Output = Vec<(usize, PartitionResponse)>> {
     let at = broker.shard().now();
     let started: Vec<_> = asks
         .iter()
@@ -194,7 +194,7 @@ fn start(
     broker: &Broker,
     group: GroupId,
     request: &PartitionRequest,
-) -> Result<Started, PartitionAnswer> {
+) -> Result<Started, PartitionResponse> {
     append::start(&appender(broker), group, request, |partition, claim, batch| {
         admission::append(broker, partition, claim, batch)
     })

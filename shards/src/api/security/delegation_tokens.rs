@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use metadata::access::{Change, Operation, Resource, Token};
 use net::audit::{self, json, Event, Kind};
-use net::{Answer, ApiKey, ErrorCode, Request, RequestKind, ResponseKind, StrBytes};
+use net::{ApiKey, ErrorCode, Request, RequestKind, Response, ResponseKind, StrBytes};
 use security::sasl::{Credential, Hash, TokenHmac};
 use security::Secret;
 
@@ -43,8 +43,8 @@ pub(crate) fn is_served(api: ApiKey) -> bool {
 }
 
 /// Handles a request of an authenticated client.
-pub(crate) async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answer {
-    let answered = match &broker.options().security.delegation_key {
+pub(crate) async fn handle(broker: Broker, request: Request, body: RequestKind) -> Response {
+    let result = match &broker.options().security.delegation_key {
         _ if request.context.has_delegation_token.get() => {
             Err(ErrorCode::DelegationTokenRequestNotAllowed)
         }
@@ -54,13 +54,13 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: RequestKind) 
                 wait_for_turn(&broker).await;
             }
             let (user, now_ms) = (request.context.user(), broker.shard().wall_ms());
-            Asked { broker: &broker, request: &request, key, user, now_ms }.answer(&body).await
+            Asked { broker: &broker, request: &request, key, user, now_ms }.respond(&body).await
         }
     };
-    if let Err(code) = answered {
+    if let Err(code) = result {
         note_denial(&broker, &request, &body, code);
     }
-    Answer::Message(answered.unwrap_or_else(|code| refusal(&body, code)))
+    Response::Message(result.unwrap_or_else(|code| refusal(&body, code)))
 }
 
 /// The table of authorization leaves these APIs to their handlers, which must therefore log denials.
@@ -120,7 +120,7 @@ struct Asked<'a> {
 }
 
 impl Asked<'_> {
-    async fn answer(&self, body: &RequestKind) -> Result<ResponseKind, ErrorCode> {
+    async fn respond(&self, body: &RequestKind) -> Result<ResponseKind, ErrorCode> {
         Ok(match body {
             RequestKind::CreateDelegationToken(q) => self.create(q).await?.into(),
             RequestKind::DescribeDelegationToken(q) => self.describe(q).into(),

@@ -18,7 +18,7 @@ use crate::api::audit::Origin;
 use crate::shard::audit::{self, access};
 
 /// Handles a request for users, ACLs or quotas; none if it is another one.
-pub(crate) async fn answer<A: Admin>(
+pub(crate) async fn respond<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     body: &RequestKind,
@@ -56,11 +56,10 @@ async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut
     if changes.is_empty() {
         return;
     }
-    let entries = Vec::from_iter(
-        changes
-            .iter()
-            .map(|it| audit::Entry::of(context, access::text(it)).describing(|| access::event(it))),
-    );
+    let entries =
+        Vec::from_iter(changes.iter().map(|it| {
+            audit::Entry::of(context, access::text(it)).describing(|| access::event(it))
+        }));
     let adds_user = changes.iter().any(|change| matches!(change, Change::SetCredential(..)));
     if adds_user && admin.image().access().decoy_key.is_none() {
         changes.push(Change::SetDecoyKey(admin.entropy()));

@@ -77,7 +77,7 @@ pub(crate) async fn alter<A: Admin>(
     AlterClientQuotasResponse::default().with_entries(entries.collect())
 }
 
-/// The entity of a request, as the answer repeats it.
+/// The entity of a request, as the response repeats it.
 pub(crate) fn echo(entry: &Entry) -> Vec<altered::EntityData> {
     let parts = entry.entity.iter().cloned();
     parts

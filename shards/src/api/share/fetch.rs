@@ -19,7 +19,7 @@ use metadata::access::{Rate, Resource};
 use metadata::TopicId;
 use net::limits::Charge;
 use net::wire::share::{SharePartition, ShareResponse};
-use net::{Answer, ErrorCode, Request, RequestKind};
+use net::{ErrorCode, Request, RequestKind, Response};
 use rt::ShardId;
 use wal::GroupId;
 
@@ -42,7 +42,7 @@ const MEMORY_WAIT: Duration = Duration::from_secs(5);
 /// The pause of a fetch that was woken for records that another member has got.
 const LOST_RACE: Duration = Duration::from_millis(1);
 
-pub(crate) async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answer {
+pub(crate) async fn handle(broker: Broker, request: Request, body: RequestKind) -> Response {
     let mut handler = Handler {
         broker: &broker,
         request: &request,
@@ -351,7 +351,7 @@ impl Handler<'_> {
         self.response.topics.entry(topic).or_default().entry(number).or_default()
     }
 
-    fn finish(self) -> Answer {
+    fn finish(self) -> Response {
         let Handler { broker, request, mut response, .. } = self;
         let (image, mut leaders, mut bytes) = (
             broker.image(),
@@ -377,6 +377,6 @@ impl Handler<'_> {
         response.node_endpoints = leaders.endpoints();
         response.throttle_time_ms = quotas::charge(broker, request, Rate::Fetch, bytes);
         broker.stats().fetched(bytes as u64);
-        Answer::Encoded(response.encode(request.api_key, request.version))
+        Response::Encoded(response.encode(request.api_key, request.version))
     }
 }

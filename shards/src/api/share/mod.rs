@@ -24,7 +24,7 @@ use crate::config::group_settings::DEAD_LETTERS_ENABLE;
 use crate::shard::Broker;
 
 /// Handles a request to the coordinator of a share group; returns the body if it is another one.
-pub(super) async fn answer(
+pub(super) async fn respond(
     broker: &Broker,
     request: &Request,
     body: RequestKind,

@@ -104,9 +104,9 @@ fn topics_are_described() {
     assert_eq!(describe(&cluster, 16, "m", None).configs.len(), 3);
 }
 
-/// Otherwise a small request could have an answer of gigabytes.
+/// Otherwise a small request could have a response of gigabytes.
 #[test]
-fn a_resource_that_is_named_often_has_one_answer() {
+fn a_resource_that_is_named_often_has_one_response() {
     let named = |name: &str| {
         DescribeConfigsResource::default().with_resource_type(2).with_resource_name(text(name))
     };

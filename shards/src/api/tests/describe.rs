@@ -226,7 +226,7 @@ fn partitions_come_page_by_page() {
 }
 
 #[test]
-fn the_quorum_answers_under_kafkas_name() {
+fn the_quorum_responds_under_kafkas_name() {
     let cluster = cluster(1, &[]);
     let ask = |topic: &str, partition| {
         let partition = quorum::PartitionData::default().with_partition_index(partition);
@@ -278,7 +278,7 @@ fn versions_and_features() {
 }
 
 #[test]
-fn absent_features_answer_as_kafka_does_without_them() {
+fn absent_features_respond_as_kafka_does_without_them() {
     let cluster = cluster(1, &[("t", 1, 1)]);
     let ResponseKind::DescribeAcls(acls) = cluster.ask(3, m::DescribeAclsRequest::default()) else {
         panic!()
@@ -359,7 +359,7 @@ fn elections_and_moves() {
         .map(|r| r.partition_result[0].error_code)
         .collect();
     assert_eq!(codes, [84, 3, 3]);
-    // As a live Kafka 4.1.1 answers: the type is looked at where there is something to elect.
+    // As a live Kafka 4.1.1 responds: the type is looked at where there is something to elect.
     let typed = |kind: i8, topics: Option<Vec<_>>| {
         let asked = m::ElectLeadersRequest::default().with_election_type(kind);
         let asked = asked.with_topic_partitions(topics);

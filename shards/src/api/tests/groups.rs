@@ -1,5 +1,5 @@
 //! The group handlers against real coordinators in simulated time: what the wire adds to what the
-//! coordinator's own scenarios show. Every answer is encoded in the version it was asked in.
+//! coordinator's own scenarios show. Every response is encoded in the version it was asked in.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use kafka_protocol::messages as m;
 use rt::Shard;
 
 use super::super::groups::Groups;
-use super::super::table::answer_of_groups;
+use super::super::table::respond_to_groups;
 use super::*;
 
 /// A broker whose one shard coordinates all groups.
@@ -155,7 +155,7 @@ impl Node {
     async fn ask(&self, version: i16, request: impl Into<RequestKind>) -> ResponseKind {
         let client = text("app");
         let context = context();
-        let asked = answer_of_groups(self, &context, Some(&client), version, request.into());
+        let asked = respond_to_groups(self, &context, Some(&client), version, request.into());
         let response = asked.await.unwrap();
         let mut bytes = BytesMut::new();
         response.encode(&mut bytes, version).unwrap();

@@ -24,7 +24,7 @@ use metadata::{
 use net::ConnectionContext;
 use uuid::Uuid;
 
-use super::administration::answer_of_administration;
+use super::administration::respond_to_administration;
 use super::{Admin, Host, Leadership, Quorum, Voter};
 use crate::config::Settings;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
@@ -36,7 +36,7 @@ struct Cluster {
     dead: BTreeSet<NodeId>,
     /// Of groups that the first replica does not lead.
     leaders: RefCell<BTreeMap<GroupId, NodeId>>,
-    /// What submit answers instead of carrying out the command.
+    /// What submit returns instead of carrying out the command.
     failing: RefCell<Option<SubmitError>>,
     drawn: Cell<u8>,
 }
@@ -75,9 +75,10 @@ impl Cluster {
     }
 
     fn ask(&self, version: i16, request: impl Into<RequestKind>) -> ResponseKind {
-        let read = run(super::table::answer_of_metadata(self, &context(), version, request.into()));
+        let read =
+            run(super::table::respond_to_metadata(self, &context(), version, request.into()));
         read.unwrap_or_else(|body| {
-            run(answer_of_administration(self, &context(), version, body)).unwrap()
+            run(respond_to_administration(self, &context(), version, body)).unwrap()
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Every answer of these handlers can be encoded in every version that is advertised.
+//! Every response of these handlers can be encoded in every version that is advertised.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{self as m, ApiKey, RequestKind};
@@ -7,7 +7,7 @@ use net::registry;
 use super::topics::topic;
 use super::*;
 
-/// A request of each API that makes its answer fill as many fields as it can, errors included.
+/// A request of each API that makes its response fill as many fields as it can, errors included.
 fn requests(version: i16) -> Vec<RequestKind> {
     let names = || vec![name("t"), name("nope"), name("a b")];
     let metadata_topics = names()
@@ -115,7 +115,7 @@ fn key_of(request: &RequestKind) -> ApiKey {
 }
 
 #[test]
-fn answers_fit_every_advertised_version() {
+fn responses_fit_every_advertised_version() {
     for version in 0..=13 {
         let cluster = Cluster::of(1);
         let setup = m::CreateTopicsRequest::default()
@@ -127,9 +127,9 @@ fn answers_fit_every_advertised_version() {
             if !api.serves(version) {
                 continue;
             }
-            let answer = cluster.ask(version, request);
+            let response = cluster.ask(version, request);
             let mut out = BytesMut::new();
-            let encoded = answer.encode(&mut out, version);
+            let encoded = response.encode(&mut out, version);
             assert!(encoded.is_ok(), "{:?} version {version}: {encoded:?}", api.key);
             let mut bytes: Bytes = out.freeze();
             let decoded = ResponseKind::decode(api.key, &mut bytes, version);

@@ -60,13 +60,13 @@ pub(crate) async fn handle_alter<A: Admin>(
     let mut results = moves.into_iter();
     let responses = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut results).map(|(asked, result)| {
-            let answer = ReassignablePartitionResponse::default()
+            let reply = ReassignablePartitionResponse::default()
                 .with_partition_index(asked.partition_index)
                 .with_error_message(None);
             match result {
-                Ok(_) => answer,
+                Ok(_) => reply,
                 Err(refusal) => {
-                    answer.with_error_code(refusal.code.code()).with_error_message(refusal.text())
+                    reply.with_error_code(refusal.code.code()).with_error_message(refusal.text())
                 }
             }
         });
@@ -155,8 +155,8 @@ pub(crate) fn handle_list<A: Admin>(
         let moving = numbered.filter(|(number, _)| is_asked(topic, *number));
         let moving: Vec<_> =
             moving.filter_map(|(number, one)| ongoing(topic, number, one)).collect();
-        let answer = OngoingTopicReassignment::default().with_name(topic_name(&topic.name));
-        (!moving.is_empty()).then(|| answer.with_partitions(moving))
+        let response = OngoingTopicReassignment::default().with_name(topic_name(&topic.name));
+        (!moving.is_empty()).then(|| response.with_partitions(moving))
     });
     ListPartitionReassignmentsResponse::default()
         .with_error_message(None)
@@ -173,10 +173,10 @@ fn ongoing(
     let is_added = |node: &NodeId| !moving.from.contains(node) && shown.contains(node);
     let adding = moving.to.iter().copied().filter(is_added);
     let removing = all().filter(|node| !moving.to.contains(node));
-    let answer = OngoingPartitionReassignment::default()
+    let response = OngoingPartitionReassignment::default()
         .with_partition_index(number)
         .with_replicas(broker_ids(all()))
         .with_adding_replicas(broker_ids(adding))
         .with_removing_replicas(broker_ids(removing));
-    Some(answer)
+    Some(response)
 }

@@ -1,7 +1,7 @@
 //! CreateTopics (key 19), versions 2 to 7. KIP-4, KIP-464 (defaults by -1), KIP-525 (effective
-//! configurations in the answer), KIP-516 (topic ids).
+//! configurations in the response), KIP-516 (topic ids).
 //!
-//! Answers when the partitions accept Produce. Departure: of two names in one request that differ
+//! Responds when the partitions accept Produce. Departure: of two names in one request that differ
 //! only in `.` and `_` the second is refused, where Kafka checks only against existing topics.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,7 +112,7 @@ impl Whole {
         let mut planned = Plan::new();
         for topic in topics {
             let name = name(topic);
-            // The first of several answers for all.
+            // The first of several responses for all.
             let Some(times) = times.remove(name.as_str()) else { continue };
             let result = if self.timeout_ms <= 0 {
                 Err(Refusal::bare(ErrorCode::RequestTimedOut))

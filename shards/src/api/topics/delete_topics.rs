@@ -1,7 +1,7 @@
 //! DeleteTopics (key 20), versions 1 to 6. KIP-4, KIP-516 (by id from version 6), KIP-599.
 //!
-//! Answers when no shard serves the topics any more. Departures: Metadata does not show the topics
-//! any more by then (in Kafka, it may still do); the answers are in the order of the request.
+//! Responds when no shard serves the topics any more. Departures: Metadata does not show the topics
+//! any more by then (in Kafka, it may still do); the responses are in the order of the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,23 +78,23 @@ fn plan<A: Admin>(
         } else {
             find(image, each).and_then(|topic| check_unused(admin, image, topic))
         };
-        let mut answered = each.clone();
+        let mut topic_response = each.clone();
         let found = match found {
             Ok(_) if times[each] > 1 => {
                 let what = if each.name.is_some() { "name" } else { "id" };
                 let message = format!("Duplicate topic {what}.");
                 Err(Refusal::new(ErrorCode::InvalidRequest, message))
             }
-            // Named by id and by name: answered once, with both.
+            // Named by id and by name: one response, with both.
             Ok(topic) if each.name.is_some() && by_id.contains(&topic.id) => {
-                answered.id = topic.id.0;
+                topic_response.id = topic.id.0;
                 let message = "The provided topic name maps to an ID that was already supplied.";
                 Err(Refusal::new(ErrorCode::InvalidRequest, message))
             }
             Ok(topic) if each.name.is_none() && by_name.contains(&topic.id) => continue,
             other => other,
         };
-        planned.push((answered, found));
+        planned.push((topic_response, found));
     }
     planned
 }
@@ -156,12 +156,12 @@ fn deletion_disabled(version: i16) -> Refusal {
 }
 
 fn result(version: i16, named: Named, found: Result<Arc<Topic>, Refusal>) -> DeletableTopicResult {
-    let answer = DeletableTopicResult::default().with_error_message(None);
+    let response = DeletableTopicResult::default().with_error_message(None);
     match found {
-        Ok(topic) => answer
+        Ok(topic) => response
             .with_name(Some(topic_name(&topic.name)))
             .with_topic_id(if version >= 6 { topic.id.0 } else { Uuid::nil() }),
-        Err(refusal) => answer
+        Err(refusal) => response
             .with_name(named.name.as_deref().map(topic_name))
             .with_topic_id(named.id)
             .with_error_code(refusal.code.code())

@@ -20,7 +20,7 @@ use super::metadata::{PartitionStatus, NO_OPERATIONS, TOPIC_OPERATIONS};
 use crate::api::admin::Admin;
 use crate::api::names::{broker_ids, check_topic_name, topic_name};
 
-/// Most partitions in one answer.
+/// Most partitions in one response.
 const PAGE_PARTITIONS_MAX: i32 = 2000;
 
 /// With the topic that the cursor leaves, and the one that the next cursor names.

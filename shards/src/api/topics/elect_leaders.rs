@@ -28,7 +28,7 @@ const UNCLEAN: i8 = 1;
 
 /// What happens to a partition.
 enum Election {
-    Answer(ErrorCode, String),
+    Response(ErrorCode, String),
     Move(LeaderMove),
     Unclean(GroupId),
 }
@@ -58,7 +58,7 @@ pub(crate) async fn handle<A: Admin>(
             true => election(admin, &image, topic, *number, kind),
             false => {
                 let message = format!("Unknown election type {kind}");
-                Election::Answer(ErrorCode::InvalidRequest, message)
+                Election::Response(ErrorCode::InvalidRequest, message)
             }
         });
         elections.collect::<Vec<_>>()
@@ -68,18 +68,18 @@ pub(crate) async fn handle<A: Admin>(
     elect_unclean(admin, &mut elections).await;
     let moves = elections.iter().flatten().filter_map(|election| match election {
         Election::Move(wanted) => Some(*wanted),
-        Election::Answer(..) | Election::Unclean(_) => None,
+        Election::Response(..) | Election::Unclean(_) => None,
     });
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let moved = admin.move_leaders(&moves.collect::<Vec<_>>(), timeout).await;
     let mut moved = moved.into_iter();
     let results = asked.into_iter().zip(elections).filter_map(|((topic, numbers), elections)| {
-        let answers = elections.into_iter().map(|election| match election {
-            Election::Answer(code, message) => (code, Some(message)),
+        let responses = elections.into_iter().map(|election| match election {
+            Election::Response(code, message) => (code, Some(message)),
             Election::Unclean(_) => (ErrorCode::None, None),
             Election::Move(_) => outcome(moved.next().expect("a result for each move")),
         });
-        let listed = numbers.into_iter().zip(answers);
+        let listed = numbers.into_iter().zip(responses);
         let listed = listed.filter(|(_, (code, _))| !all || *code != ErrorCode::ElectionNotNeeded);
         let partitions: Vec<PartitionResult> = listed
             .map(|(number, (code, message))| {
@@ -97,7 +97,7 @@ pub(crate) async fn handle<A: Admin>(
         .with_replica_election_results(results.collect())
 }
 
-/// Carries the unclean elections out. Those that do not take place become answers.
+/// Carries the unclean elections out. Those that do not take place become responses.
 async fn elect_unclean<A: Admin>(admin: &A, elections: &mut [Vec<Election>]) {
     let groups = elections.iter().flatten().filter_map(|election| match election {
         Election::Unclean(group) => Some(*group),
@@ -117,10 +117,10 @@ async fn elect_unclean<A: Admin>(admin: &A, elections: &mut [Vec<Election>]) {
         let Election::Unclean(group) = *election else { continue };
         *election = match &elected {
             Err(error) => {
-                Election::Answer(ErrorCode::EligibleLeadersNotAvailable, error.to_string())
+                Election::Response(ErrorCode::EligibleLeadersNotAvailable, error.to_string())
             }
             Ok((lost, _)) if lost.contains(&group) => {
-                Election::Answer(ErrorCode::EligibleLeadersNotAvailable, none.to_owned())
+                Election::Response(ErrorCode::EligibleLeadersNotAvailable, none.to_owned())
             }
             Ok((_, led)) if led.contains(&group) => not_needed(),
             Ok(_) => continue,
@@ -130,7 +130,7 @@ async fn elect_unclean<A: Admin>(admin: &A, elections: &mut [Vec<Election>]) {
 
 fn not_needed() -> Election {
     let message = "Leader election not needed for topic partition.";
-    Election::Answer(ErrorCode::ElectionNotNeeded, message.to_owned())
+    Election::Response(ErrorCode::ElectionNotNeeded, message.to_owned())
 }
 
 fn every_partition(image: &Image) -> impl Iterator<Item = (TopicName, Vec<i32>)> + '_ {
@@ -150,7 +150,7 @@ fn outcome(moved: Result<(), MoveError>) -> (ErrorCode, Option<String>) {
 }
 
 fn election<A: Admin>(admin: &A, image: &Image, topic: &str, number: i32, kind: i8) -> Election {
-    let unknown = |message| Election::Answer(ErrorCode::UnknownTopicOrPartition, message);
+    let unknown = |message| Election::Response(ErrorCode::UnknownTopicOrPartition, message);
     let Some(found) = image.topic(topic) else {
         return unknown(format!("No such topic as {topic:.400}"));
     };
@@ -168,14 +168,14 @@ fn election<A: Admin>(admin: &A, image: &Image, topic: &str, number: i32, kind: 
             Election::Unclean(partition.group)
         }
         (PREFERRED, None, _) => {
-            Election::Answer(ErrorCode::PreferredLeaderNotAvailable, what_elects(partition))
+            Election::Response(ErrorCode::PreferredLeaderNotAvailable, what_elects(partition))
         }
         (PREFERRED, Some(leader), Some(first)) if first != leader => {
             match can_lead(admin, &known, first) {
                 true => {
                     Election::Move(LeaderMove { group: partition.group, to: first, is_kept: false })
                 }
-                false => Election::Answer(
+                false => Election::Response(
                     ErrorCode::PreferredLeaderNotAvailable,
                     format!("The preferred leader, node {first}, is not in sync or not reachable."),
                 ),

@@ -15,11 +15,11 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::protocol::Encodable;
 use metadata::access::Resource;
 use metadata::Image;
-use net::{Answer, ApiKey, ErrorCode, LocalFuture, Request, RequestKind};
+use net::{ApiKey, ErrorCode, LocalFuture, Request, RequestKind, Response};
 use rt::{Instant, Semaphore};
 
 use super::metadata::{wants_all, without_topics, Builder};
-use crate::api::{answer_memory, quotas, steps, Admin, Caller};
+use crate::api::{quotas, response_memory, steps, Admin, Caller};
 use crate::shard::feature::Feature;
 use crate::shard::Broker;
 
@@ -68,23 +68,27 @@ pub(crate) fn serves(broker: &Broker, request: &Request) -> bool {
             >= REPLICAS_MIN
 }
 
-/// As [`crate::api::answer`], for a request that this module [`serves`].
-pub(crate) fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
+/// As [`crate::api::respond`], for a request that this module [`serves`].
+pub(crate) fn respond(broker: Broker, request: Request) -> LocalFuture<Response> {
     let arrived = broker.shard().now();
-    answer_memory::reserve(broker, request, move |broker, request| {
+    response_memory::reserve(broker, request, move |broker, request| {
         quotas::charge_time(broker, request, |broker, request| {
             Box::pin(async move {
-                let parts = respond(&broker, &request, arrived).await;
+                let parts = response_parts(&broker, &request, arrived).await;
                 parts.map_or(
-                    Answer::Close { reason: "a response could not be encoded" },
-                    Answer::Encoded,
+                    Response::Close { reason: "a response could not be encoded" },
+                    Response::Encoded,
                 )
             })
         })
     })
 }
 
-async fn respond(broker: &Broker, request: &Request, arrived: Instant) -> Option<Vec<Bytes>> {
+async fn response_parts(
+    broker: &Broker,
+    request: &Request,
+    arrived: Instant,
+) -> Option<Vec<Bytes>> {
     let RequestKind::Metadata(body) = &request.body else { return None };
     let version = request.version;
     let listings = broker.feature::<Listings>()?;

@@ -1,7 +1,7 @@
 //! Metadata (key 3), versions 0 to 13. KIP-4, KIP-430 (authorised operations), KIP-516 (topic ids).
 //!
-//! Departures: topics are created before the answer is sent, not afterwards; partitions are sorted;
-//! a topic entry without name and id is answered with INVALID_REQUEST (Kafka answers -1, without
+//! Departures: topics are created before the response is sent, not afterwards; partitions are sorted;
+//! a topic entry without name and id gets INVALID_REQUEST (Kafka returns -1, without
 //! the brokers).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -179,12 +179,12 @@ fn brokers<A: Admin>(
         .filter_map(|broker| {
             let host = admin.host(broker, context)?;
             let rack = broker.rack.as_deref().filter(|_| version >= 1);
-            let answer = MetadataResponseBroker::default()
+            let response = MetadataResponseBroker::default()
                 .with_node_id(broker_id(broker.id))
                 .with_host(StrBytes::from_string(host.name))
                 .with_port(host.port.into())
                 .with_rack(rack.map(text));
-            Some(answer)
+            Some(response)
         })
         .collect()
 }
@@ -211,7 +211,7 @@ pub(super) struct Builder<'a, A> {
 }
 
 impl<A: Admin> Builder<'_, A> {
-    /// Identifies a topic of the request, so that a topic that is named twice is answered once.
+    /// Identifies a topic of the request, so that a topic that is named twice has one response.
     fn key(&self, asked: &MetadataRequestTopic) -> (Uuid, Option<TopicName>) {
         if !asked.topic_id.is_nil() {
             return (asked.topic_id, None);
@@ -296,22 +296,22 @@ impl<A: Admin> Builder<'_, A> {
                 _ => ErrorCode::LeaderNotAvailable,
             };
         }
-        let mut answer = MetadataResponsePartition::default()
+        let mut response = MetadataResponsePartition::default()
             .with_error_code(status.code.code())
             .with_partition_index(number)
             .with_leader_id(status.leader)
             .with_replica_nodes(broker_ids(status.replicas))
             .with_isr_nodes(broker_ids(status.in_sync));
         if self.version >= 5 {
-            answer = answer.with_offline_replicas(broker_ids(status.offline));
+            response = response.with_offline_replicas(broker_ids(status.offline));
         }
         if self.version >= 7 {
-            answer = answer.with_leader_epoch(status.epoch);
+            response = response.with_leader_epoch(status.epoch);
         }
-        answer
+        response
             .unknown_tagged_fields
             .extend(status.spare.map(|spare| (spares::TAG, spare.encode())));
-        answer
+        response
     }
 }
 

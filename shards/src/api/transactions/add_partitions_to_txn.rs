@@ -29,7 +29,7 @@ pub(crate) async fn handle(
             .with_topics(request.v3_and_below_topics);
         response.results_by_topic_v3_and_below = one(broker, version, &only).await;
     }
-    // Each addition writes the whole transaction again, so an id that is named many times has one answer.
+    // Each addition writes the whole transaction again, so an id that is named many times has one response.
     let mut known = std::collections::BTreeSet::new();
     for transaction in request.transactions {
         if !known.insert(transaction.transactional_id.clone()) {

@@ -1,6 +1,6 @@
 //! DescribeTransactions (key 65), version 0. KIP-664.
 //!
-//! Departure: a transactional id that is named twice has one answer.
+//! Departure: a transactional id that is named twice has one response.
 
 use coordinators::by_topic;
 use coordinators::transactions::Transaction;

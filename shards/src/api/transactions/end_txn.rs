@@ -1,7 +1,7 @@
 //! EndTxn (key 26), versions 0 to 5. KIP-98, KIP-588 (PRODUCER_FENCED, 2), KIP-890 (a new epoch after
 //! each transaction, 5).
 //!
-//! It is answered when the decision is committed. Consumers see the records when the markers are.
+//! It gets a response when the decision is committed. Consumers see the records when the markers are.
 
 use coordinators::transactions::Producer;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};

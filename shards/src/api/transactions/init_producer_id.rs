@@ -1,7 +1,7 @@
 //! InitProducerId (key 22), versions 0 to 5. KIP-98, KIP-360 (the expected epoch, 3), KIP-588
 //! (PRODUCER_FENCED, 4).
 //!
-//! Without a transactional id any broker answers, with a new producer id.
+//! Without a transactional id any broker responds, with a new producer id.
 
 use coordinators::transactions::{Producer, TransactionError};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};

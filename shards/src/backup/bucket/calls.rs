@@ -38,7 +38,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const LAST_REQUESTS: Duration = Duration::from_secs(900);
 /// How often a caller looks whether the node is still there.
 const LIFE_CHECK: Duration = Duration::from_millis(200);
-/// An answer has room for this many states, and for the partitions that are behind then.
+/// A response has room for this many states, and for the partitions that are behind then.
 const STATES_MAX: usize = 100_000;
 /// Of the partitions that are behind, only the first ones have a reason.
 const REASONS_MAX: usize = 8;
@@ -91,7 +91,7 @@ pub(crate) async fn upload(
     outcome.unwrap_or_else(|| Err(NoUpload::Failed("it does not respond".to_owned())))
 }
 
-/// What all nodes that answer have done for a restore.
+/// What all nodes that respond have done for a restore.
 pub(crate) async fn progress(broker: &Broker, restore: u64) -> Progress {
     let asks =
         live_nodes(broker).into_iter().map(|node| ask(broker, node, &PROGRESS, &restore, PATIENCE));
@@ -125,7 +125,7 @@ async fn ask<Q, R>(
         }
     };
     match rt::either(call, gone).await {
-        rt::Either::Left(answer) => answer.ok(),
+        rt::Either::Left(response) => response.ok(),
         rt::Either::Right(()) => None,
     }
 }

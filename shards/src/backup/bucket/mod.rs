@@ -45,7 +45,7 @@ const UPLOADED_OBJECTS: u64 = 10;
 pub(crate) struct Bucket {
     pub options: BucketOptions,
     pub reader: Reader,
-    /// The node has opened its partitions, so it can answer for them.
+    /// The node has opened its partitions, so it can respond for them.
     pub is_started: Cell<bool>,
     /// For how long commits of transactions were held back in all.
     pub paused: Cell<Duration>,

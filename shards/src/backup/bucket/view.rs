@@ -18,7 +18,7 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(crate) struct View {
-    /// The newest one, whoever owns it. None until the bucket has answered.
+    /// The newest one, whoever owns it. None until the bucket has responded.
     pub catalog: Option<Arc<Catalog>>,
     pub ownership: Ownership,
     /// Those of another writer.

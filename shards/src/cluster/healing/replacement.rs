@@ -146,7 +146,7 @@ async fn stalled_without(
 }
 
 /// What happens to a partition if a node is given up. A member that is only down may have more records than those
-/// that answer.
+/// that respond.
 fn describe(image: &Image, node: NodeId, stalled: &Stalled) -> String {
     match stalled.silent(image, Some(node)).first() {
         Some(other) => format!(

@@ -32,7 +32,7 @@ pub(crate) struct Stalled {
     pub number: i32,
     pub group: GroupId,
     began: u64,
-    /// Each node that has a replica, with its report if it has answered.
+    /// Each node that has a replica, with its report if it has responded.
     pub replicas: Vec<(NodeId, Option<Report>)>,
     /// The node whose replica stays; none if the partition begins empty.
     pub keep: Option<NodeId>,
@@ -82,7 +82,7 @@ impl Stalled {
         })
     }
 
-    /// The members that have not answered, other than one that is given up.
+    /// The members that have not responded, other than one that is given up.
     pub(crate) fn silent(&self, image: &Image, without: Option<NodeId>) -> Vec<NodeId> {
         let silent =
             self.replicas.iter().filter(|(_, report)| report.is_none()).map(|(node, _)| *node);

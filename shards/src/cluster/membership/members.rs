@@ -151,8 +151,8 @@ fn member_step(
     // Dead replicas go first, because the votes of the live ones may be needed to remove them.
     if let Some(removed) = surplus.min_by_key(|replica| is_alive(ReplicaId(**replica))) {
         // Those that are left must be able to decide without it.
-        let answering = votes.iter().filter(|replica| is_alive(ReplicaId(**replica))).count();
-        if 2 * answering > votes.len() {
+        let responding = votes.iter().filter(|replica| is_alive(ReplicaId(**replica))).count();
+        if 2 * responding > votes.len() {
             return Some(vec![MembershipStep::Remove(ReplicaId(*removed))]);
         }
     }
@@ -209,9 +209,9 @@ fn vote_steps(
     let has_successor =
         new.first().is_none_or(|it| it.standing <= Standing::Follows(Reverse(nearly_all)));
     // A voter that leaves the cluster is no candidate, but still counts.
-    let answering =
+    let responding =
         now.voters.iter().filter(|it| **it != old.replica.0 && is_alive(ReplicaId(**it)));
-    match has_successor && 2 * answering.count() > now.voters.len() - 1 {
+    match has_successor && 2 * responding.count() > now.voters.len() - 1 {
         true => vec![MembershipStep::Learner(old.replica)],
         false => Vec::new(),
     }

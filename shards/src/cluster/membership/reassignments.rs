@@ -41,13 +41,13 @@ const FINISHED_MAX: usize = 64;
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Add(ReplicaId),
-    /// A replica gets a vote, and one that does not answer leaves the group, if there is any.
+    /// A replica gets a vote, and one that does not respond leaves the group, if there is any.
     Promote(ReplicaId, Option<ReplicaId>),
     Remove(ReplicaId),
     /// This node's replica is to go: another one must lead.
     HandOver(ReplicaId),
     Finish,
-    /// A new replica has not answered yet.
+    /// A new replica has not responded yet.
     Wait,
 }
 
@@ -187,7 +187,7 @@ fn next_step(
         return caught_up.map_or(Step::Wait, |id| Step::Promote(*id, dead));
     }
     // The replicas that go may have what the new ones lack: a majority of those that stay must have all that
-    // is committed, and answer.
+    // is committed, and respond.
     let has_all = |id: &&ReplicaId| match Some(**id) == own {
         true => status.persisted >= status.commit,
         false => followers
@@ -236,7 +236,7 @@ mod tests {
         step_while(own, voters, learners, &[], &[])
     }
 
-    /// `behind` lack a committed entry, and `dead` do not answer.
+    /// `behind` lack a committed entry, and `dead` do not respond.
     fn step_while(
         own: u64,
         voters: &[u64],

@@ -10,8 +10,8 @@ use crate::config::{BrokerView, Settings};
 const HOUR_MS: i64 = 3_600_000;
 const NOW_MS: i64 = 10 * HOUR_MS;
 
-/// The answer of a topic with these configurations.
-fn answer(configs: &[(&str, &str)], bytes: &Bytes) -> Result<Stored, Refused> {
+/// The response of a topic with these configurations.
+fn response(configs: &[(&str, &str)], bytes: &Bytes) -> Result<Stored, Refused> {
     let settings = Settings::new(NodeId(1));
     let image = State::new().image();
     let pair = |(name, value): &(&str, &str)| (name.to_string(), value.to_string());
@@ -21,7 +21,7 @@ fn answer(configs: &[(&str, &str)], bytes: &Bytes) -> Result<Stored, Refused> {
 }
 
 fn code(configs: &[(&str, &str)], bytes: &Bytes) -> ErrorCode {
-    answer(configs, bytes).map_or_else(|refused| refused.error, |_| ErrorCode::None)
+    response(configs, bytes).map_or_else(|refused| refused.error, |_| ErrorCode::None)
 }
 
 fn at(codec: Codec, times: &[i64]) -> Bytes {
@@ -52,7 +52,7 @@ fn a_plain_batch_holds_as_many_records_as_it_counts() {
     let three = at(Codec::None, &[NOW_MS, NOW_MS, NOW_MS]);
     assert_eq!(code(&[], &counting(&three, 3)), ErrorCode::None);
     for lie in [1, 2, 4, 9, i32::MAX] {
-        let refused = answer(&[], &counting(&three, lie)).unwrap_err();
+        let refused = response(&[], &counting(&three, lie)).unwrap_err();
         assert_eq!(refused.error, ErrorCode::InvalidRecord, "{lie}");
         assert!(!refused.hides_log_start, "{lie}");
     }
@@ -80,7 +80,7 @@ fn every_records_time_is_checked() {
     let (early, late) = (NOW_MS - HOUR_MS - 1, NOW_MS + HOUR_MS + 1);
     for codec in [Codec::None, Codec::Zstd] {
         for times in [[early, NOW_MS, NOW_MS], [NOW_MS, NOW_MS, late], [early, NOW_MS, late]] {
-            let refused = answer(&old, &at(codec, &times)).unwrap_err();
+            let refused = response(&old, &at(codec, &times)).unwrap_err();
             assert_eq!(refused.error, ErrorCode::InvalidTimestamp, "{codec:?} {times:?}");
             assert!(!refused.hides_log_start);
             let wrong = (0..).zip(times).filter(|(_, time)| *time != NOW_MS);
@@ -95,7 +95,7 @@ fn every_records_time_is_checked() {
     }
     let between = at(Codec::Gzip, &[NOW_MS, early, NOW_MS]);
     assert_eq!(code(&old, &between), ErrorCode::InvalidTimestamp);
-    let refused = answer(&old, &between).unwrap_err();
+    let refused = response(&old, &between).unwrap_err();
     assert_eq!(
         refused.record_errors[0].1,
         "Timestamp 32399999 of message with offset 1 is out of range. The timestamp should be \
@@ -106,12 +106,12 @@ fn every_records_time_is_checked() {
 #[test]
 fn a_headers_largest_time_is_made_true() {
     for batch in Codec::ALL.map(|codec| at(codec, &[NOW_MS, NOW_MS + 5, NOW_MS + 1])) {
-        let honest = answer(&[], &batch).unwrap().batch;
+        let honest = response(&[], &batch).unwrap().batch;
         for lie in [i64::MAX, NOW_MS + 9, NOW_MS, 0, -1] {
             let wrong = patched(&batch, 35, &lie.to_be_bytes());
             let as_append_time = patched(&wrong, 22, &[wrong[22] | 8]);
             for wrong in [wrong, as_append_time] {
-                let stored = answer(&[], &wrong).unwrap().batch;
+                let stored = response(&[], &wrong).unwrap().batch;
                 assert_eq!((stored.header, stored.body()), (honest.header, honest.body()), "{lie}");
             }
         }
@@ -132,7 +132,7 @@ fn a_compressed_batch_that_consumers_cannot_read_is_refused() {
         assert_eq!(code(&[], &with_body(&three, body)), ErrorCode::None);
         let longer = [body, &[1; 12]].concat();
         for wrong in (0..body.len()).map(|length| &body[..length]).chain([&longer[..]]) {
-            assert!(answer(&[], &with_body(&three, wrong)).is_err(), "{codec:?} {}", wrong.len());
+            assert!(response(&[], &with_body(&three, wrong)).is_err(), "{codec:?} {}", wrong.len());
         }
         for lie in [2, 4] {
             assert_eq!(code(&[], &counting(&three, lie)), ErrorCode::InvalidRecord, "{codec:?}");
@@ -143,13 +143,13 @@ fn a_compressed_batch_that_consumers_cannot_read_is_refused() {
     assert_eq!(code(&[], &with_body(&two, &twice)), ErrorCode::InvalidRecord, "one offset twice");
     let lz4 = at(Codec::Lz4, &[NOW_MS]);
     let dependent = patched(&lz4, HEADER_BYTES + 4, &[lz4[HEADER_BYTES + 4] & !0x20]);
-    assert!(answer(&[], &dependent).unwrap_err().message.unwrap().contains("dependent blocks"));
+    assert!(response(&[], &dependent).unwrap_err().message.unwrap().contains("dependent blocks"));
 }
 
 #[test]
 fn with_append_time_the_producers_clock_does_not_count() {
     let stamped = [("message.timestamp.type", "LogAppendTime")];
-    let stored = answer(&stamped, &at(Codec::None, &[NOW_MS * 1000])).unwrap();
+    let stored = response(&stamped, &at(Codec::None, &[NOW_MS * 1000])).unwrap();
     assert_eq!(stored.batch.header.effective_max_timestamp(), NOW_MS);
 }
 
@@ -161,7 +161,7 @@ fn a_compacted_topic_names_the_first_hundred_records_without_key() {
     }
     let bytes = builder.build().unwrap().bytes;
     let compact = [("cleanup.policy", "compact")];
-    let refused = answer(&compact, &bytes).unwrap_err();
+    let refused = response(&compact, &bytes).unwrap_err();
     assert_eq!(refused.error, ErrorCode::InvalidRecord);
     let places = refused.record_errors.iter().map(|(place, _)| *place);
     assert!(places.eq((0..100).map(|nth| nth * 2 + 1)));

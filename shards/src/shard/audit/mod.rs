@@ -64,7 +64,7 @@ impl Entry {
         self.text = None;
     }
 
-    /// Ends the entry as the code of the answer says.
+    /// Ends the entry as the code of the response says.
     pub(crate) fn settle(self, code: i16) {
         match code {
             0 => self.confirm(),

@@ -1,6 +1,6 @@
 //! How a node learns how far the log of `__meta` is decided, so that it serves no old metadata.
 //!
-//! The leader answers only with the consent of a majority.
+//! The leader responds only with the consent of a majority.
 
 use std::time::Duration;
 

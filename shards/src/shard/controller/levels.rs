@@ -20,7 +20,7 @@ use crate::shard::{Broker, META_SHARD};
 
 /// Release 26be897 rejects it, which means level 0.
 pub(crate) const RELEASE: Rpc<(), Release> = Rpc::binary(RpcId::Release);
-/// How long a raise waits for the answer of a member.
+/// How long a raise waits for the response of a member.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The longest version that another node may name.
 const VERSION_MAX_BYTES: usize = 64;
@@ -80,7 +80,7 @@ impl Broker {
         self.options().healing.refill_replicas && self.nodes().format_level().get() >= HEALING_LEVEL
     }
 
-    /// What these nodes run, as far as they answer within `patience`.
+    /// What these nodes run, as far as they respond within `patience`.
     pub(crate) async fn releases(
         &self,
         nodes: Vec<NodeId>,
@@ -151,7 +151,7 @@ async fn require_support(broker: &Broker, level: u16) -> Result<(), MetaError> {
     }
     // One may have been admitted meanwhile.
     let silent = members().into_iter().find(|node| !releases.contains_key(node));
-    silent.map_or(Ok(()), |node| Err(MetaError::Unanswered(node)))
+    silent.map_or(Ok(()), |node| Err(MetaError::NoResponse(node)))
 }
 
 /// Decodes a command, and checks that every member can apply it. On shard 0.

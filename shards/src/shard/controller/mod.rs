@@ -2,8 +2,8 @@
 //!
 //! A command is proposed to the `__meta` group; when it is committed, the state machine applies it,
 //! the new image goes to every shard, every shard confirms that it serves it (and that the
-//! partitions which the command created accept appends), and only then is the command answered. So
-//! a change is visible on every shard before the client gets its answer.
+//! partitions which the command created accept appends), and only then does the command get its response. So
+//! a change is visible on every shard before the client gets its response.
 //!
 //! The state is stored as a snapshot file and the log after it. A snapshot of this node never includes a
 //! command whose image has not been confirmed by every shard. So a group that `__meta` has created is
@@ -389,7 +389,7 @@ impl Controller {
         install(image, self.known.clone()).await;
         let mut inner = self.inner.borrow_mut();
         inner.published = upto;
-        inner.answer(results);
+        inner.respond(results);
     }
 }
 
@@ -498,8 +498,8 @@ impl Inner {
         }
     }
 
-    /// Answers whoever waits for an entry that is published.
-    fn answer(&mut self, mut results: BTreeMap<Index, (Term, CommandResult)>) {
+    /// Responds to whoever waits for an entry that is published.
+    fn respond(&mut self, mut results: BTreeMap<Index, (Term, CommandResult)>) {
         let later = self.waiting.split_off(&Index(self.published.0 .0 + 1));
         for (index, (term, sender)) in std::mem::replace(&mut self.waiting, later) {
             // Dropping a sender says that another entry took the place of the command.

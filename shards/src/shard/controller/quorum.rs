@@ -52,7 +52,7 @@ pub(crate) async fn describe(broker: &Broker) -> Quorum {
     quorum
 }
 
-pub(crate) fn answer(broker: &Broker) -> Option<Quorum> {
+pub(crate) fn respond(broker: &Broker) -> Option<Quorum> {
     Some(known_here(broker)).filter(|it| it.leader == Some(broker.node_id()))
 }
 

@@ -209,7 +209,7 @@ async fn install(
 }
 
 /// Commits a barrier, and offers a snapshot that includes it.
-pub(crate) async fn answer(broker: &Broker, replica: ReplicaId) -> Option<Barrier> {
+pub(crate) async fn respond(broker: &Broker, replica: ReplicaId) -> Option<Barrier> {
     let (controller, groups) = (broker.controller(), broker.groups());
     let follower = groups.followers(META_GROUP).into_iter().find(|it| it.replica == replica);
     let acknowledged = follower.map_or(Index(0), |follower| follower.matched);

@@ -28,7 +28,7 @@ use crate::shard::{Broker, META_SHARD};
 pub const DIRECTORY: &str = "meta";
 /// The bytes from a position on, of the snapshot that the checkpoint at an index names.
 pub(crate) const PIECE: Rpc<(Index, u64), Bytes> = Rpc::binary(RpcId::SnapshotChunk);
-/// The longest answer to it.
+/// The longest response to it.
 const PIECE_MAX_BYTES: usize = 256 << 10;
 /// The time for one piece. If it is not enough, a leader offers its snapshot again.
 const PIECE_PATIENCE: Duration = Duration::from_secs(10);
@@ -208,7 +208,7 @@ impl Controller {
         Ok(())
     }
 
-    /// The answer to [`PIECE`]; none if this node has newer snapshots by now. The last but one is kept
+    /// The response to [`PIECE`]; none if this node has newer snapshots by now. The last but one is kept
     /// for those who have begun to fetch it.
     pub(crate) fn snapshot_piece(&self, index: Index, position: u64) -> Option<Bytes> {
         let inner = self.inner.borrow();

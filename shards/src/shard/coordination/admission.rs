@@ -160,7 +160,7 @@ pub(crate) async fn admit(
 }
 
 /// Runs on the shard of the coordinator, whose partition is `home`.
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     broker: &Broker,
     home: &PartitionRef,
     request: AdmitRequest,

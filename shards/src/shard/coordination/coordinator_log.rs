@@ -80,11 +80,11 @@ impl CoordinatorLog for InternalPartition {
                 max_bytes: max_bytes as u64,
                 at_least_one: true,
             };
-            let answer = log.read(request).await.map_err(|error| {
+            let response = log.read(request).await.map_err(|error| {
                 partition.borrow_mut().note_unreadable(&error);
                 error.to_string()
             })?;
-            Ok(answer.batches)
+            Ok(response.batches)
         })
     }
 

@@ -86,7 +86,7 @@ fn send(
     Box::pin(async move { sending.await.unwrap_or(Err(MarkerError::Unavailable)) })
 }
 
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     broker: &Broker,
     partition: &PartitionRef,
     request: MarkRequest,

@@ -1,7 +1,7 @@
 //! Slows down the producers of partitions whose compaction cannot keep up.
 //!
 //! The shard of a partition sets its rate (`backlog`), and the shard of a connection charges it. As
-//! under a quota, a batch is accepted and answered at once, and its connection is muted afterwards.
+//! under a quota, a batch is accepted and acknowledged at once, and its connection is muted afterwards.
 //! So a slowed producer holds no memory. A connection waits only for its own bytes, at an even share of
 //! the rate, so a light producer is hardly delayed beside heavy ones. Only Produce requests are
 //! charged, and never markers, offset commits or replication. One per shard; the rates are shared.

@@ -157,9 +157,9 @@ impl Reader<'_> {
         if request.from < log.log_start() || swaps != log.compacted().swaps {
             return Err(NoAge::Deferred);
         }
-        let answer = read.map_err(|_| NoAge::Deferred)?.map_err(|_| NoAge::Unknown)?;
-        let aborted = partition.borrow().aborted_between(request.from.0, answer.next_offset.0);
-        Ok((answer.batches, aborted))
+        let response = read.map_err(|_| NoAge::Deferred)?.map_err(|_| NoAge::Unknown)?;
+        let aborted = partition.borrow().aborted_between(request.from.0, response.next_offset.0);
+        Ok((response.batches, aborted))
     }
 
     fn read_remote(&mut self, remote: &Remote, request: ReadRequest) -> Read {

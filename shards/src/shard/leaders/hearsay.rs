@@ -66,8 +66,8 @@ fn note(broker: &Broker, heard: &Heard) {
     }
 }
 
-/// Answers another node. Nodes whose leaders do not fit into the answer are left out.
-pub(crate) fn answer(broker: &Broker, asked: Vec<NodeId>) -> Option<Heard> {
+/// Responds to another node. Nodes whose leaders do not fit into the response are left out.
+pub(crate) fn respond(broker: &Broker, asked: Vec<NodeId>) -> Option<Heard> {
     let network = broker.nodes().network()?;
     let mut heard = Heard::new();
     // The response begins with the number of nodes.

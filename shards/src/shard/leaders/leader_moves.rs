@@ -135,13 +135,13 @@ fn replica_on(image: &Image, group: GroupId, node: NodeId) -> Option<ReplicaId> 
     image.partition_by_group(group)?.partition.replica_on(node).map(|replica| replica.id)
 }
 
-/// Answers the node that was asked.
-pub(crate) async fn answer_hand_over(broker: &Broker, wanted: LeaderMove) -> Transfer {
+/// Responds to the node that was asked.
+pub(crate) async fn respond_to_hand_over(broker: &Broker, wanted: LeaderMove) -> Transfer {
     hand_over(broker, wanted).await.map_or_else(Transfer::Refused, |()| Transfer::Done)
 }
 
 /// This node is about to lead a group, and keeps it for a while.
-pub(crate) fn answer_keep(broker: &Broker, group: GroupId) -> Option<()> {
+pub(crate) fn respond_to_keep(broker: &Broker, group: GroupId) -> Option<()> {
     broker.nodes().keep(group, Some(broker.shard().now() + KEPT_FOR));
     Some(())
 }

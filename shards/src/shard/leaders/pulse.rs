@@ -58,7 +58,7 @@ pub(crate) async fn watch(shard: Shard, groups: Groups, nodes: Nodes, metadata: 
             OVERLOADED.broadcast(&membership.network, &());
         }
         if pulses.does_any_hang(shard.now()) {
-            // The others wake the groups that this node leads, and elect new leaders if nobody answers.
+            // The others wake the groups that this node leads, and elect new leaders if nobody responds.
             HANGS.broadcast(&membership.network, &());
         }
     }

@@ -3,7 +3,7 @@
 //! If only the link between two nodes is cut, nobody replaces the leader of `__meta`, since a majority hears it.
 //! But the node at the other end of that link gets no metadata and can change none. So a leader that does not
 //! reach a node for a while asks the others whom they reach, and hands over to one that reaches more. A node is
-//! reached if it answers. A node in a better rack must reach as many. So each move raises the number of reached
+//! reached if it responds. A node in a better rack must reach as many. So each move raises the number of reached
 //! nodes or improves the rack, and cannot go back and forth. On shard 0.
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub(crate) const REACH: Rpc<Probe, Reached> = Rpc::binary(RpcId::Reach);
 
 /// Between two looks at the followers. What two of them miss is not reached.
 const INTERVAL: Duration = Duration::from_millis(1500);
-/// For an answer that needs no other node.
+/// For a response that needs no other node.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
@@ -120,7 +120,7 @@ pub(crate) async fn links_of(broker: &Broker, mut nodes: Vec<NodeId>) -> Links {
     Links(reports.into_iter().flatten().collect())
 }
 
-/// The members that a node reaches, itself included. None if it does not answer.
+/// The members that a node reaches, itself included. None if it does not respond.
 pub(crate) async fn reached_by(broker: &Broker, node: NodeId) -> Option<BTreeSet<NodeId>> {
     if node == broker.node_id() {
         return Some(reached(broker).await);
@@ -129,7 +129,7 @@ pub(crate) async fn reached_by(broker: &Broker, node: NodeId) -> Option<BTreeSet
     nodes.map(BTreeSet::from_iter)
 }
 
-/// The members that do not answer this leader of `__meta` as its followers, unless their processes have ended.
+/// The members that do not respond to this leader of `__meta` as its followers, unless their processes have ended.
 fn unheard(broker: &Broker) -> BTreeSet<NodeId> {
     let followers = broker.groups().followers(META_GROUP).into_iter();
     let silent = followers.filter(|follower| !follower.is_active);
@@ -161,7 +161,7 @@ async fn transfer_to_best_connected(broker: &Broker) {
     hand_over(broker, META_GROUP, replica);
 }
 
-/// The members that answer this node, and itself.
+/// The members that respond to this node, and itself.
 async fn reached(broker: &Broker) -> BTreeSet<NodeId> {
     let (image, own) = (broker.image(), broker.node_id());
     let others = image.members().map(|member| member.node).filter(|node| *node != own);
@@ -181,8 +181,8 @@ async fn ask(broker: &Broker, node: NodeId, probe: Probe) -> Option<Reached> {
     REACH.send(network, node, Place::Shard(META_SHARD), &probe, timeout).await.ok()
 }
 
-/// Answers another node.
-pub(crate) async fn answer(broker: &Broker, probe: Probe) -> Reached {
+/// Responds to another node.
+pub(crate) async fn respond(broker: &Broker, probe: Probe) -> Reached {
     Trailing(match probe {
         Probe::AreYouThere => None,
         Probe::WhomDoYouReach => Some(Vec::from_iter(reached(broker).await)),

@@ -14,7 +14,7 @@ use crate::shard::Broker;
 /// Between two looks. The log names what two of them in a row have found.
 const INTERVAL: Duration = Duration::from_secs(5);
 const REMINDERS: Rate = Rate::once_in(Duration::from_secs(3600));
-/// A busy node answers late, but not every time. A peer that has once answered within this time is near.
+/// A busy node responds late, but not every time. A peer that has once responded within this time is near.
 const NEAR_MAX: Duration = Duration::from_millis(2);
 
 /// The round trips to the peers that are up.

@@ -156,7 +156,7 @@ struct Inner {
     blind: Gaps,
     batch_limits: BatchLimits,
     /// The replica of `__meta` from which something has come last, for each node. This node may have to
-    /// answer one of which its metadata does not know yet.
+    /// respond to one of which its metadata does not know yet.
     heard: RefCell<BTreeMap<NodeId, ReplicaId>>,
     /// Nodes with in-sync replicas, by id, of groups that this node leads and that have several.
     in_sync: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,

@@ -94,7 +94,7 @@ async fn compact_all(broker: &Broker) -> bool {
 #[derive(Default)]
 struct Outcome {
     has_run: bool,
-    /// There is more to do, but the replica on this node lags or does not answer.
+    /// There is more to do, but the replica on this node lags or does not respond.
     waits_for: Option<NodeId>,
 }
 
@@ -196,11 +196,11 @@ struct Others {
     clean: Offset,
     /// The slowest clock.
     wall_ms: Option<i64>,
-    /// A node whose replica does not answer, or lacks entries that are in segments here.
+    /// A node whose replica does not respond, or lacks entries that are in segments here.
     behind: Option<NodeId>,
 }
 
-/// The answer of one replica. Of one that gives none, the worst is assumed.
+/// The response of one replica. Of one that gives none, the worst is assumed.
 #[derive(Default)]
 pub(crate) struct Progress {
     committed: Index,
@@ -261,8 +261,8 @@ async fn ask(broker: &Broker, group: GroupId, replica: &Replica) -> Option<Progr
     PROGRESS.send(network, replica.node, Place::Group(group), &owner, PATIENCE).await.ok()
 }
 
-/// Answers another node.
-pub(crate) fn answer(broker: &Broker, Owner { group, replica }: Owner) -> Option<Progress> {
+/// Responds to another node.
+pub(crate) fn respond(broker: &Broker, Owner { group, replica }: Owner) -> Option<Progress> {
     let partition = broker.partition(group)?;
     let partition = partition.borrow();
     if partition.identity().owner.replica != replica || partition.failure().is_some() {

@@ -22,7 +22,7 @@ use crate::shard::Broker;
 pub(crate) const PRODUCERS: Rpc<(Owner, Index), Changes> = Rpc::binary(RpcId::ProducerStates);
 /// What `PartitionLog::read_old` returns. A replica that has compacted since, or cannot read them, rejects it.
 pub(crate) const BATCHES: Rpc<BatchesRequest, Bytes> = Rpc::binary(RpcId::CompactedBatches);
-/// The longest piece of the states in an answer.
+/// The longest piece of the states in a response.
 const PIECE_MAX_BYTES: usize = 1 << 20;
 /// For a piece of the usual size.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -30,12 +30,12 @@ pub(crate) async fn is_verified(
     let Some(network) = broker.nodes().network() else { return false };
     let owner = Owner { group, replica };
     if node == broker.node_id() {
-        return answer(broker, owner).unwrap_or(false);
+        return respond(broker, owner).unwrap_or(false);
     }
     VERIFY.send(network, node, Place::Group(group), &owner, PATIENCE).await.unwrap_or(false)
 }
 
-pub(crate) fn answer(broker: &Broker, Owner { group, replica }: Owner) -> Option<bool> {
+pub(crate) fn respond(broker: &Broker, Owner { group, replica }: Owner) -> Option<bool> {
     let partition =
         broker.partition(group).filter(|it| it.borrow().identity().owner.replica == replica)?;
     let now = broker.shard().now();

@@ -1,4 +1,4 @@
-//! Asks the nodes of some partitions what their replicas have. Any shard asks, and shard 0 answers for its node.
+//! Asks the nodes of some partitions what their replicas have. Any shard asks, and shard 0 responds for its node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::shard::{Broker, META_SHARD};
 /// A replica that is not open yet is missing from the response.
 pub(crate) const SURVEY: Rpc<Vec<GroupId>, Reports> = Rpc::binary(RpcId::ReplicaStates);
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Groups in one question, and the length of a text in the answer, so that it fits into a call.
+/// Groups in one question, and the length of a text in the response, so that it fits into a call.
 const GROUPS_MAX: usize = 500;
 const TROUBLE_MAX_CHARS: usize = 300;
 
@@ -43,7 +43,7 @@ pub(crate) struct Report {
     pub live_voters: Vec<ReplicaId>,
 }
 
-/// The reports of the replicas that have answered.
+/// The reports of the replicas that have responded.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     reports: BTreeMap<GroupId, BTreeMap<NodeId, Report>>,
@@ -121,7 +121,7 @@ async fn ask(broker: Broker, node: NodeId, groups: Vec<GroupId>) -> Reports {
     all
 }
 
-pub(crate) async fn answer(broker: &Broker, groups: Vec<GroupId>) -> Option<Reports> {
+pub(crate) async fn respond(broker: &Broker, groups: Vec<GroupId>) -> Option<Reports> {
     let groups = Some(groups).filter(|groups| groups.len() <= GROUPS_MAX)?;
     Some(reports(broker, groups).await)
 }
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_counts_the_voters_that_have_answered() {
+    fn a_majority_counts_the_voters_that_have_responded() {
         let (group, live_voters) = (GroupId(7), [1, 2, 3].map(ReplicaId).to_vec());
         let of = |id| Report { replica: ReplicaId(id), ..Report::default() };
         let leader = Report { voters: 3, live_voters, bytes: 9, ..of(1) };

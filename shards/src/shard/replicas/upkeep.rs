@@ -122,7 +122,7 @@ async fn expire_records(
     move_start(partition, "log", Control::LogStart, wanted);
 }
 
-/// The new log start of a partition with a remote part. `is_reachable` becomes false when the bucket does not answer.
+/// The new log start of a partition with a remote part. `is_reachable` becomes false when the bucket does not respond.
 async fn tiered_log_start(
     broker: &Broker,
     (log, remote): (&PartitionLog, Remote),

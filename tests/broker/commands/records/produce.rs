@@ -118,7 +118,7 @@ fn a_failure_says_where_to_go_on_so_that_each_line_is_written_once() {
 }
 
 #[test]
-fn a_lost_answer_is_reported_as_a_doubt() {
+fn a_lost_response_is_reported_as_a_doubt() {
     let mut subject = Subject::open(&[]);
     run(&subject, "topic create t");
     let mut producer = Running::start(&subject, "produce t --acks 1");

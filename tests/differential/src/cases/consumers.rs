@@ -1,7 +1,7 @@
 //! The commands of group members and about groups.
 //!
 //! `beat MEMBER EPOCH` is the consumer protocol; with epoch 0 it also sends a timeout and an empty
-//! `owns=`, and the epoch `last` is that of the last answer.
+//! `owns=`, and the epoch `last` is that of the last response.
 //! `join`, `sync`, `heartbeat` and `leave` are the classic protocol.
 
 use bytes::{BufMut, Bytes, BytesMut};

@@ -30,9 +30,9 @@ impl<'a> Line<'a> {
         }
     }
 
-    pub(super) fn is_met_by(&self, answer: &Node) -> bool {
+    pub(super) fn is_met_by(&self, response: &Node) -> bool {
         self.until.is_none_or(|(field, value)| {
-            let found = super::values(answer, field.trim_start_matches('!'));
+            let found = super::values(response, field.trim_start_matches('!'));
             found.iter().any(|one| one == value) != field.starts_with('!')
         })
     }

@@ -146,9 +146,9 @@ fn configuring(side: &Side, line: &Line) -> IncrementalAlterConfigsRequest {
 }
 
 /// Hides the coordinator epochs, member ids and empty batches that ACCEPTED.md names.
-pub(super) fn tidied(mut answer: Node) -> Node {
-    tidy(&mut answer);
-    answer
+pub(super) fn tidied(mut response: Node) -> Node {
+    tidy(&mut response);
+    response
 }
 
 fn tidy(node: &mut Node) {

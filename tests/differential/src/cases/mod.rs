@@ -2,10 +2,10 @@
 //!
 //! `COMMAND [WORD…] [NAME=VALUE…] [=> CODE] [until [!]FIELD=VALUE]`
 //!
-//! `v=` chooses the version. `CODE` is the first error code in Kafka's answer, 0 if it is left out;
+//! `v=` chooses the version. `CODE` is the first error code in Kafka's response, 0 if it is left out;
 //! it proves that the case asks what it means to ask. With `until`, each broker is asked until its
-//! answer has such a field (or none, after `!`), and these last answers are compared. `times=`
-//! repeats a request. A request with the word `aside` is answered at the next `collect`, and
+//! response has such a field (or none, after `!`), and these last responses are compared. `times=`
+//! repeats a request. A request with the word `aside` gets a response at the next `collect`, and
 //! one with `uncompared` only waits.
 //!
 //! `case NAME` gives the following lines their own group, transactional ids and new topics, whose
@@ -83,12 +83,12 @@ fn step(pair: &mut Pair, sides: &mut Both<Side>, what: &str, line: &Line) {
 }
 
 /// The values of all fields whose paths end with `field`, without quotes.
-fn values(answer: &Node, field: &str) -> Vec<String> {
-    let found = answer.leaves().into_iter().filter(|(path, _)| path.ends_with(field));
+fn values(response: &Node, field: &str) -> Vec<String> {
+    let found = response.leaves().into_iter().filter(|(path, _)| path.ends_with(field));
     found.map(|(_, value)| value.trim_matches('"').to_owned()).collect()
 }
 
-/// An encoded request, and how its answer is read.
+/// An encoded request, and how its response is read.
 struct Question {
     key: ApiKey,
     version: i16,
@@ -112,10 +112,10 @@ impl Question {
 
     fn receive(&self, connection: &mut Connection, id: i32) -> Result<Node, Node> {
         match connection.receive(self.key, self.version, id, LIMIT) {
-            Outcome::Answer(mut body) => {
-                let answer = (self.decode)(self.key, self.version, &mut body);
+            Outcome::Response(mut body) => {
+                let response = (self.decode)(self.key, self.version, &mut body);
                 assert!(body.is_empty(), "bytes after the answer");
-                Ok(answer)
+                Ok(response)
             }
             other => Err(crate::pair::outcome(&other)),
         }
@@ -153,31 +153,31 @@ impl Side {
             self.aside = Some((question, connection, id));
             return Node::List(Vec::new());
         }
-        let answer = self.poll(line, |answer| line.is_met_by(&logs::tidied(answer.clone())));
-        self.remember(line, &answer);
+        let response = self.poll(line, |response| line.is_met_by(&logs::tidied(response.clone())));
+        self.remember(line, &response);
         if matches!(line.command, "init" | "commit" | "abort") {
-            // The markers are written after the answer.
+            // The markers are written after the response.
             let text = format!("transaction by={}", line.text("by", "x"));
-            self.poll(&Line::read(&text), |answer| {
-                !values(answer, "transaction_state").concat().starts_with("Prepare")
+            self.poll(&Line::read(&text), |response| {
+                !values(response, "transaction_state").concat().starts_with("Prepare")
             });
         }
-        answer
+        response
     }
 
-    fn remember(&mut self, line: &Line, answer: &Node) {
+    fn remember(&mut self, line: &Line, response: &Node) {
         let (who, field) = match line.command {
             "init" => (line.text("by", "x"), "producer_id"),
             "join" => (line.word(0), "member_id"),
             "beat" | "share-beat" => ("last", "member_epoch"),
-            "streams-beat" if values(answer, "error_code") == ["0"] => {
-                let epoch = values(answer, "member_epoch").concat();
+            "streams-beat" if values(response, "error_code") == ["0"] => {
+                let epoch = values(response, "member_epoch").concat();
                 return drop(self.ids.insert(self.name(&format!("epoch-{}", line.word(0))), epoch));
             }
-            "cluster" => return self.cluster_id = values(answer, "cluster_id").concat(),
+            "cluster" => return self.cluster_id = values(response, "cluster_id").concat(),
             _ => return,
         };
-        let id = values(answer, field).into_iter().next();
+        let id = values(response, field).into_iter().next();
         if let Some(id) = id.filter(|id| !id.is_empty() && id != "-1") {
             self.ids.insert(self.name(who), id);
         }
@@ -186,9 +186,9 @@ impl Side {
     fn poll(&mut self, line: &Line, is_done: impl Fn(&Node) -> bool) -> Node {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let answer = self.ask(line);
-            if is_done(&answer) || Instant::now() > deadline {
-                return answer;
+            let response = self.ask(line);
+            if is_done(&response) || Instant::now() > deadline {
+                return response;
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -198,9 +198,9 @@ impl Side {
         let question = self.question(line);
         let mut connection = self.connection.take().unwrap_or_else(|| self.connect());
         let id = question.send(&mut connection);
-        let answer = question.receive(&mut connection, id);
-        self.connection = answer.is_ok().then_some(connection);
-        answer.unwrap_or_else(|outcome| outcome)
+        let response = question.receive(&mut connection, id);
+        self.connection = response.is_ok().then_some(connection);
+        response.unwrap_or_else(|outcome| outcome)
     }
 
     fn question(&self, line: &Line) -> Question {

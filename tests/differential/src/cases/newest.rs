@@ -45,13 +45,13 @@ pub(super) fn put_text(body: &mut BytesMut, text: &str) {
 pub(super) fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
     let layout = match key {
         ApiKey::ApiVersions => {
-            // The answer is that of version 4, whose lists the section `versions` compares.
-            let mut answer = ApiVersionsResponse::decode(body, 4).expect("an answer");
-            answer.api_keys.retain(|api| api.api_key == key as i16);
-            answer.supported_features.clear();
-            answer.finalized_features.retain(|feature| &*feature.name == "transaction.version");
-            answer.finalized_features_epoch = answer.finalized_features_epoch.min(0);
-            return Node::read(&format!("{answer:?}"));
+            // The response is that of version 4, whose lists the section `versions` compares.
+            let mut response = ApiVersionsResponse::decode(body, 4).expect("an answer");
+            response.api_keys.retain(|api| api.api_key == key as i16);
+            response.supported_features.clear();
+            response.finalized_features.retain(|feature| &*feature.name == "transaction.version");
+            response.finalized_features_epoch = response.finalized_features_epoch.min(0);
+            return Node::read(&format!("{response:?}"));
         }
         ApiKey::ListOffsets => {
             "throttle:4 topics:[ name:s partitions:[ index:4 error_code:2 timestamp:8 offset:8 \

@@ -22,7 +22,7 @@ fn groups(nodes: &mut Nodes) {
     create(nodes, "__consumer_offsets", &[&[2, 3]]);
     let names = vec![GroupId(text("g"))];
     let describe = message!(DescribeGroupsRequest { groups: names.clone() });
-    nodes[1].wait(5, &describe, |answer| answer.groups[0].error_code == 0);
+    nodes[1].wait(5, &describe, |response| response.groups[0].error_code == 0);
     ask_each(nodes, "find a group", 3, message!(FindCoordinatorRequest { key: "g" }));
 
     let offset = |number: i32| message!(OffsetCommitRequestPartition { partition_index: number });
@@ -57,7 +57,7 @@ fn transactions(nodes: &mut Nodes) {
         transactional_ids: vec![TransactionalId(text("t"))]
     });
     // TRANSACTIONAL_ID_NOT_FOUND
-    nodes[2].wait(0, &describe, |answer| answer.transaction_states[0].error_code == 105);
+    nodes[2].wait(0, &describe, |response| response.transaction_states[0].error_code == 105);
     ask_each(
         nodes,
         "find a transaction",
@@ -66,7 +66,7 @@ fn transactions(nodes: &mut Nodes) {
     );
     let init =
         message!(InitProducerIdRequest { transactional_id: "t", transaction_timeout_ms: 60_000 });
-    nodes[2].wait(5, &init, |answer| answer.error_code == 0);
+    nodes[2].wait(5, &init, |response| response.error_code == 0);
     nodes.iter_mut().for_each(|pair| drop(pair.ask("init", 5, |_| init.clone())));
     ask_each(nodes, "describe a transaction", 0, describe);
     ask_each(nodes, "list transactions", 2, ListTransactionsRequest::default());

@@ -31,7 +31,7 @@ pub(crate) fn compare(ports: Both<u16>) -> Nodes {
     let mut nodes = [0, 2, 4].map(|above| Pair::new(ports.map(|port| port + above)));
     for (id, pair) in (1..).zip(&mut nodes) {
         pair.section(&format!("{SECTION}: node {id}"));
-        pair.wait(12, &metadata_of(&[]), |answer| answer.brokers.len() == 3);
+        pair.wait(12, &metadata_of(&[]), |response| response.brokers.len() == 3);
     }
     create(&mut nodes, TOPIC, &REPLICAS);
     partitions::script(&mut nodes);
@@ -41,7 +41,7 @@ pub(crate) fn compare(ports: Both<u16>) -> Nodes {
     nodes
 }
 
-/// Asks each node until both sides answer the same.
+/// Asks each node until both sides respond the same.
 fn ask_each<R: Ask + Clone>(nodes: &mut Nodes, what: &str, version: i16, request: R) {
     for pair in nodes {
         pair.settle(what, version, |_| request.clone());
@@ -65,8 +65,8 @@ fn create(nodes: &mut Nodes, topic: &str, replicas: &[&[i32]]) {
 
 /// Waits until every node shows these replicas in sync, and the first of each partition serves as its leader.
 fn await_replicas(nodes: &Nodes, topic: &str, replicas: &[&[i32]]) {
-    let is_settled = |answer: MetadataResponse| {
-        let partitions = &answer.topics[0].partitions;
+    let is_settled = |response: MetadataResponse| {
+        let partitions = &response.topics[0].partitions;
         partitions.len() == replicas.len()
             && partitions.iter().all(|it| {
                 let wanted = brokers(replicas[it.partition_index as usize]);
@@ -79,7 +79,7 @@ fn await_replicas(nodes: &Nodes, topic: &str, replicas: &[&[i32]]) {
     for (number, replicas) in (0..).zip(replicas) {
         let request = ends_of(topic, number..number + 1);
         let leader = &nodes[replicas[0] as usize - 1];
-        leader.wait(1, &request, |answer| answer.topics[0].partitions[0].error_code == 0);
+        leader.wait(1, &request, |response| response.topics[0].partitions[0].error_code == 0);
     }
 }
 

@@ -85,7 +85,7 @@ fn log_dirs(pair: &mut Pair) {
     });
     let all =
         pair.settle("all log dirs", 4, |_| DescribeLogDirsRequest::default().with_topics(None));
-    let own = all.map(|answer| answer.expect("an answer").results[0].log_dir.to_string());
+    let own = all.map(|response| response.expect("an answer").results[0].log_dir.to_string());
     let other = ["/elsewhere".to_owned(), "/elsewhere".to_owned()];
     for (what, paths) in [("its own folder", own), ("another folder", other)] {
         pair.ask_every(&format!("move to {what}"), |side, _| {

@@ -43,8 +43,8 @@ pub(super) fn script(nodes: &mut Nodes) {
             for (verb, operation) in [("set", SET), ("delete", DELETE)] {
                 let step = format!("{what}: {verb} {}", setting.name);
                 let request = altering(changed, setting, operation);
-                let answers = nodes[asked].ask(&step, 1, |_| request.clone());
-                let codes = answers.map(|it| it.map(|answer| answer.responses[0].error_code));
+                let responses = nodes[asked].ask(&step, 1, |_| request.clone());
+                let codes = responses.map(|it| it.map(|response| response.responses[0].error_code));
                 if codes != [Some(0); 2] {
                     break;
                 }

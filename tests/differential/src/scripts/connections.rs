@@ -52,7 +52,7 @@ fn requests(pair: &mut Pair) {
     pair.raw("an unknown key", &framed(&header(999, 0), 1, &[]));
     pair.raw("a negative key", &framed(&header(-1, 0), 1, &[]));
     pair.raw("a key of brokers", &framed(&header(4, 7), 2, &[0; 8]));
-    // SaslHandshake answers with bytes that are the same on both.
+    // SaslHandshake responds with bytes that are the same on both.
     let mut mechanism = BytesMut::new();
     mechanism.put_i16(1);
     mechanism.put_u8(b'X');

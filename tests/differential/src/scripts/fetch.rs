@@ -224,8 +224,8 @@ fn nothing() -> FetchRequest {
 fn sessions(pair: &mut Pair) {
     create(pair, "fe-session", 2, &[FOREVER]);
     let both = || fetching("fe-session", &[(0, 0), (1, 0)]);
-    let answer = pair.ask("a new session", 12, |_| in_session(both(), 0, 0));
-    let id = answer.map(|answer| answer.map_or(0, |answer| answer.session_id));
+    let response = pair.ask("a new session", 12, |_| in_session(both(), 0, 0));
+    let id = response.map(|response| response.map_or(0, |response| response.session_id));
     pair.ask("nothing new", 12, |side| in_session(nothing(), id[side], 1));
     produce(pair, "a record", "fe-session", Batch::of(&["x"], T0).bytes());
     pair.ask("a record", 12, |side| in_session(nothing(), id[side], 2));
@@ -259,8 +259,8 @@ fn sessions(pair: &mut Pair) {
     pair.ask("an unknown session is closed", 12, |_| in_session(both(), 12_345, -1));
     pair.ask("epoch 1 without session", 12, |_| in_session(both(), 0, 1));
     pair.ask("epoch -2", 12, |_| in_session(both(), 0, -2));
-    let answer = pair.ask("a second session", 12, |_| in_session(both(), 0, 0));
-    let id = answer.map(|answer| answer.map_or(0, |answer| answer.session_id));
+    let response = pair.ask("a second session", 12, |_| in_session(both(), 0, 0));
+    let id = response.map(|response| response.map_or(0, |response| response.session_id));
     pair.ask("renewed", 12, |side| in_session(both(), id[side], 0));
     pair.ask("the old one after renewal", 12, |side| in_session(nothing(), id[side], 1));
 }
@@ -273,8 +273,8 @@ fn session_ids(pair: &mut Pair) {
         request.topics[0].topic_id = id;
         request
     };
-    let answer = pair.ask("a session by id", 13, |side| in_session(by_id(ids[side]), 0, 0));
-    let id = answer.map(|answer| answer.map_or(0, |answer| answer.session_id));
+    let response = pair.ask("a session by id", 13, |side| in_session(by_id(ids[side]), 0, 0));
+    let id = response.map(|response| response.map_or(0, |response| response.session_id));
     pair.ask("a session by id goes on", 13, |side| in_session(nothing(), id[side], 1));
     pair.ask("an unknown id joins", 13, |side| in_session(by_id(Uuid::from_u128(5)), id[side], 2));
     pair.ask("the unknown id stays", 13, |side| in_session(nothing(), id[side], 3));

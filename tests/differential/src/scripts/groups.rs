@@ -61,7 +61,7 @@ pub(super) fn first_coordinator(pair: &mut Pair) {
     super::group_coordinators(pair);
     pair.settle("the first coordinator", 3, |_| message!(FindCoordinatorRequest { key: "gr-a" }));
     pair.settle("the first commit", 8, |_| committing("gr-first", "gr-nope", &[(0, 5)]));
-    // Kafka loads the partitions of its offsets topic behind the answer: one group in each.
+    // Kafka loads the partitions of its offsets topic behind the response: one group in each.
     for number in 0..200 {
         let name = format!("gr-warm-{number}");
         pair.settle("every coordinator", 6, |_| {

@@ -82,8 +82,8 @@ fn leaving(group: &str, members: &[(&str, Option<&str>)]) -> LeaveGroupRequest {
 
 type Members = Both<StrBytes>;
 
-fn member_of(answer: Both<Option<JoinGroupResponse>>) -> Members {
-    answer.map(|answer| answer.map_or(text(""), |answer| answer.member_id))
+fn member_of(response: Both<Option<JoinGroupResponse>>) -> Members {
+    response.map(|response| response.map_or(text(""), |response| response.member_id))
 }
 
 /// Joins with a new member id: asks for one first, as version 4 and later must.
@@ -95,7 +95,7 @@ fn join(pair: &mut Pair, what: &str, group: &str) -> Members {
     id
 }
 
-/// Kafka describes what its log has taken, a moment behind its answers.
+/// Kafka describes what its log has taken, a moment behind its responses.
 fn describe(pair: &mut Pair, what: &str, group: &str) {
     for version in [0, 5, 6] {
         pair.settle(&format!("{what} described"), version, |_| {

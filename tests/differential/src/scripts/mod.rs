@@ -74,17 +74,17 @@ pub(crate) fn coordinators(pair: &mut Pair) {
 
 fn transaction_coordinator(pair: &mut Pair) {
     let request = message!(FindCoordinatorRequest { key: "warm", key_type: 1 });
-    pair.wait(3, &request, |answer| answer.error_code == 0);
+    pair.wait(3, &request, |response| response.error_code == 0);
     let request =
         message!(InitProducerIdRequest { transactional_id: "warm", transaction_timeout_ms: 1 });
-    pair.wait(5, &request, |answer| answer.error_code == 0);
+    pair.wait(5, &request, |response| response.error_code == 0);
 }
 
 fn group_coordinators(pair: &mut Pair) {
     pair.wait(3, &message!(FindCoordinatorRequest { key: "warm" }), |it| it.error_code == 0);
     let groups = (0..500).map(|number| GroupId(message::text(&format!("warm-{number}"))));
     let request = message!(DescribeGroupsRequest { groups: groups.collect::<Vec<_>>() });
-    pair.wait(5, &request, |answer| answer.groups.iter().all(|group| group.error_code == 0));
+    pair.wait(5, &request, |response| response.groups.iter().all(|group| group.error_code == 0));
 }
 
 /// Makes a topic on both sides, and waits until both show it.
@@ -101,7 +101,7 @@ pub(crate) fn create(pair: &mut Pair, topic: &str, partitions: i32, configs: &[(
             message!(ListOffsetsPartition { partition_index: number, timestamp: -1i64 });
         let topics = vec![message!(ListOffsetsTopic { name: topic, partitions: vec![partition] })];
         let request = message!(ListOffsetsRequest { replica_id: -1, topics: topics });
-        pair.wait(1, &request, |answer| answer.topics[0].partitions[0].error_code == 0);
+        pair.wait(1, &request, |response| response.topics[0].partitions[0].error_code == 0);
         pair.ask(&format!("{topic} [{number}] leads"), 1, |_| request.clone());
     }
     pair.settle(&format!("{topic} is there"), 12, |_| {

@@ -1,4 +1,4 @@
-//! kafka-semantics.md section 2: what is advertised, and how questions about it are answered.
+//! kafka-semantics.md section 2: what is advertised, and the responses to questions about it.
 
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 
@@ -14,8 +14,8 @@ pub(super) fn script(pair: &mut Pair) {
 /// API by API, so that each that is absent is a difference of its own.
 fn advertised(pair: &mut Pair) {
     let [kafka, here] = pair.advertised();
-    let range = |answer: &ApiVersionsResponse, key: i16| {
-        let found = answer.api_keys.iter().find(|api| api.api_key == key);
+    let range = |response: &ApiVersionsResponse, key: i16| {
+        let found = response.api_keys.iter().find(|api| api.api_key == key);
         found.map_or("absent".into(), |api| format!("{}-{}", api.min_version, api.max_version))
     };
     for key in 0..200 {
@@ -26,16 +26,16 @@ fn advertised(pair: &mut Pair) {
 }
 
 fn features(pair: &mut Pair) {
-    let answers = pair.advertised();
+    let responses = pair.advertised();
     let supported = |name: &str| {
-        answers.each_ref().map(|answer| {
-            let found = answer.supported_features.iter().find(|one| &*one.name == name);
+        responses.each_ref().map(|response| {
+            let found = response.supported_features.iter().find(|one| &*one.name == name);
             found.map_or("absent".into(), |one| format!("{}-{}", one.min_version, one.max_version))
         })
     };
     let finalised = |name: &str| {
-        answers.each_ref().map(|answer| {
-            let found = answer.finalized_features.iter().find(|one| &*one.name == name);
+        responses.each_ref().map(|response| {
+            let found = response.finalized_features.iter().find(|one| &*one.name == name);
             found.map_or("absent".into(), |one| {
                 format!("{}-{}", one.min_version_level, one.max_version_level)
             })
@@ -56,7 +56,7 @@ fn features(pair: &mut Pair) {
         let [a, b] = finalised(name);
         pair.compare_values("finalised feature", name, a, b);
     }
-    let [a, b] = answers.each_ref().map(|answer| answer.zk_migration_ready.to_string());
+    let [a, b] = responses.each_ref().map(|response| response.zk_migration_ready.to_string());
     pair.compare_values("answer", "zk_migration_ready", a, b);
 }
 
@@ -74,7 +74,7 @@ fn questions(pair: &mut Pair) {
             pair.ask(&format!("software '{name}' '{version}'"), v, |_| asking(name, version));
         }
     }
-    // Versions that neither knows: the answer is compared as bytes, since it has the form of
+    // Versions that neither knows: the response is compared as bytes, since it has the form of
     // version 0. Correlation id 5, no client id, no tagged fields.
     for version in [6i16, 99, -1] {
         let mut frame = vec![0, 0, 0, 11, 0, 18];

@@ -166,7 +166,7 @@ impl Site {
             3 => faults.latency = Duration::from_millis(stage.below(20, 400)),
             4..=5 => {
                 let chance = || stage.below(0, 150);
-                (faults.refusals, faults.lost_answers) = (chance(), chance());
+                (faults.refusals, faults.lost_responses) = (chance(), chance());
                 (faults.late_writes, faults.bad_reads) = (chance(), chance());
             }
             _ => {}
@@ -198,19 +198,19 @@ impl Site {
         Plan { seed: self.stage.cluster.world.random(), ..self.plan }.start(&copy)
     }
 
-    /// Orders a restore through node 1. The error is the whole answer.
+    /// Orders a restore through node 1. The error is the whole response.
     fn order(&self, parameters: &str) -> Result<(), String> {
         self.post(format!("/backup/restore?{parameters}")).map(drop)
     }
 
-    /// Repeats a request while it may succeed later. Gives the whole answer.
+    /// Repeats a request while it may succeed later. Gives the whole response.
     fn post(&self, path: String) -> Result<String, String> {
         self.ask(move |client| async move {
             loop {
                 match client.post(1, &path).await {
-                    answer if answer.starts_with("HTTP/1.1 200") => return Ok(answer),
-                    answer if answer.starts_with("HTTP/1.1 503") => {}
-                    answer => return Err(answer),
+                    response if response.starts_with("HTTP/1.1 200") => return Ok(response),
+                    response if response.starts_with("HTTP/1.1 503") => {}
+                    response => return Err(response),
                 }
                 client.shard.sleep(PAUSE).await;
             }
@@ -315,7 +315,7 @@ impl ClusterClient {
     }
 
     async fn delete_topic(&self, topic: &str) {
-        let answer = self.call(1, &requests::delete_topic(topic, 10_000, 4), 4).await;
-        assert_eq!(answer.responses[0].error_code, 0);
+        let response = self.call(1, &requests::delete_topic(topic, 10_000, 4), 4).await;
+        assert_eq!(response.responses[0].error_code, 0);
     }
 }

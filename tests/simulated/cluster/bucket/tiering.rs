@@ -1,4 +1,4 @@
-//! A tiered topic gets the same records as a plain one, and must give the same answers.
+//! A tiered topic gets the same records as a plain one, and must give the same responses.
 
 use std::time::Duration;
 
@@ -249,8 +249,8 @@ fn flip_a_bit(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let codes = site.ask(|client| async move {
         let mut codes = Vec::new();
         for _ in 0..10 {
-            let mut answer = client.call(1, &fetch_request(TIERED, 0, 0), 11).await;
-            let found = answer.responses.remove(0).partitions.remove(0);
+            let mut response = client.call(1, &fetch_request(TIERED, 0, 0), 11).await;
+            let found = response.responses.remove(0).partitions.remove(0);
             if found.records.is_some_and(|records| !records.is_empty()) {
                 return Err("INVENTED: a damaged batch is served".to_owned());
             }

@@ -58,8 +58,8 @@ async fn write(client: &ClusterClient, topic: &str, partition: usize, bytes: usi
     let value = vec![b'v'; bytes];
     let batch = BatchBuilder::new().record(client.shard.wall_ms(), Some(b"key"), Some(&value));
     let request = produce_request(topic, partition, batch.build().unwrap().bytes);
-    let answer = client.call(1, &request, 9).await;
-    (answer.responses[0].partition_responses[0].error_code, answer.throttle_time_ms)
+    let response = client.call(1, &request, 9).await;
+    (response.responses[0].partition_responses[0].error_code, response.throttle_time_ms)
 }
 
 /// Writes to a partition of `table`, beside a bystander. Returns whether it was throttled, or the first error.
@@ -149,12 +149,13 @@ fn compaction_behind_an_open_transaction_is_reported_and_slows_nobody_down() {
     let cluster = with_slow_cleaner();
     cluster.ask(async |client| {
         let init = requests::init_producer(Some("job"), 600_000);
-        let mut answer = client.call(1, &init, 5).await;
-        while answer.error_code != 0 {
+        let mut response = client.call(1, &init, 5).await;
+        while response.error_code != 0 {
             client.shard.sleep(INTERVAL).await;
-            answer = client.call(1, &init, 5).await;
+            response = client.call(1, &init, 5).await;
         }
-        let batch = BatchBuilder::new().producer(answer.producer_id.0, answer.producer_epoch, 0);
+        let batch =
+            BatchBuilder::new().producer(response.producer_id.0, response.producer_epoch, 0);
         let batch = batch.transactional().record(client.shard.wall_ms(), Some(b"key"), Some(b"v"));
         let request = produce_request("table", 0, batch.build().unwrap().bytes)
             .with_transactional_id(Some(requests::text("job")));

@@ -215,8 +215,8 @@ impl Producer<'_> {
                 let halves = rt::either(self.send_all(write), self.receive_all(connection));
                 rt::either(halves, self.time_out()).await;
             }
-            let unanswered = std::mem::take(&mut self.state.borrow_mut().in_flight);
-            unanswered.into_iter().flatten().for_each(|record| self.retry(record));
+            let in_flight = std::mem::take(&mut self.state.borrow_mut().in_flight);
+            in_flight.into_iter().flatten().for_each(|record| self.retry(record));
             self.state.borrow_mut().report.reconnections += 1;
             self.client.shard.sleep(BACKOFF).await;
         }

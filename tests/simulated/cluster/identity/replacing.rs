@@ -27,8 +27,11 @@ fn with_admitted_replacement(is_pod: bool) -> Cluster {
 #[test]
 fn a_repeated_replace_spares_the_joining_replacement() {
     let cluster = with_admitted_replacement(false);
-    let answer = cluster.ask(async |client| client.remove(2, 3, "replace").await);
-    assert!(answer.starts_with("HTTP/1.1 409") && answer.contains("still starting"), "{answer}");
+    let response = cluster.ask(async |client| client.remove(2, 3, "replace").await);
+    assert!(
+        response.starts_with("HTTP/1.1 409") && response.contains("still starting"),
+        "{response}"
+    );
     cluster.revive(3);
 }
 

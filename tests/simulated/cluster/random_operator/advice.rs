@@ -62,7 +62,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Recovers the partitions that have no majority, if all members answer.
+    /// Recovers the partitions that have no majority, if all members respond.
     fn recover(&mut self) {
         let moves = self.http("GET", "/cluster/moves".to_owned());
         if !moves.contains("partition recover") {
@@ -152,8 +152,8 @@ impl Operator {
         let of_topic = view.partitions.iter().filter(|it| it.topic == TOPIC);
         let end = |(number, leader): (usize, usize)| {
             self.ask(move |client, _| async move {
-                let answer = client.ask(leader, &end_request(TOPIC, number), 5).await.ok()?;
-                Some(answer.topics[0].partitions[0].offset)
+                let response = client.ask(leader, &end_request(TOPIC, number), 5).await.ok()?;
+                Some(response.topics[0].partitions[0].offset)
             })
         };
         of_topic.map(|it| it.leader).enumerate().map(|it| end(it).unwrap_or(0)).collect()
@@ -165,11 +165,11 @@ impl Operator {
         for (number, (partition, end)) in of_topic.zip(ends).enumerate() {
             for node in partition.in_sync.iter().copied() {
                 let has = self.ask(move |client, _| async move {
-                    let answer = client
+                    let response = client
                         .ask(node, &fetch_request(TOPIC, number, (end - 1).max(0)), 11)
                         .await
                         .ok()?;
-                    let told = &answer.responses[0].partitions[0];
+                    let told = &response.responses[0].partitions[0];
                     (told.error_code == 0).then_some(told.high_watermark)
                 });
                 if has.is_some_and(|has| has < end) {

@@ -56,7 +56,7 @@ impl Operator {
                     Some((stage.below(10_000, 100_000), Duration::from_secs(stage.below(1, 12))))
             }
             _ => {
-                (faults.refusals, faults.lost_answers) = (chance(), chance());
+                (faults.refusals, faults.lost_responses) = (chance(), chance());
                 (faults.late_writes, faults.bad_reads) = (chance(), chance());
             }
         }

@@ -1,4 +1,4 @@
-//! How the operator talks to the cluster: at any node, which may not answer.
+//! How the operator talks to the cluster: at any node, which may not respond.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -18,7 +18,7 @@ use super::Operator;
 use crate::cluster::client::{name, ClusterClient};
 use crate::cluster::ground::PORT;
 
-/// How long the operator waits for an answer.
+/// How long the operator waits for a response.
 const PATIENCE: Duration = Duration::from_secs(8);
 
 pub(super) struct View {
@@ -51,31 +51,31 @@ impl Placed {
 }
 
 impl Operator {
-    /// Runs a command of the operator at any node. None if it gets no answer.
+    /// Runs a command of the operator at any node. None if it gets no response.
     pub(super) fn ask<T: 'static, F: Future<Output = Option<T>> + 'static>(
         &self,
         command: impl Fn(ClusterClient, usize) -> F + 'static,
     ) -> Option<T> {
-        let (answer, node) = (Rc::new(RefCell::new(None)), self.any_node());
-        let told = answer.clone();
+        let (response, node) = (Rc::new(RefCell::new(None)), self.any_node());
+        let told = response.clone();
         let done = self.stage.cluster.begin_client(move |client| {
             let (told, shard, asking) = (told.clone(), client.shard.clone(), command(client, node));
             async move { drop(told.replace(shard.timeout(PATIENCE, asking).await.ok().flatten())) }
         });
         self.stage.cluster.world.run_until(|_| done.get(), 2 * PATIENCE);
-        answer.take()
+        response.take()
     }
 
     pub(super) fn http(&self, method: &'static str, path: String) -> String {
         self.http_at(self.any_node(), method, path)
     }
 
-    /// A change, which is noted with its answer.
+    /// A change, which is noted with its response.
     pub(super) fn post(&mut self, path: String) -> String {
-        let answer = self.http("POST", path.clone());
-        let body = answer.split_once("\r\n\r\n").unwrap_or_default().1;
+        let response = self.http("POST", path.clone());
+        let body = response.split_once("\r\n\r\n").unwrap_or_default().1;
         self.note(format!("{path}: {:.300}", body.trim_end()));
-        answer
+        response
     }
 
     pub(super) fn http_at(&self, node: usize, method: &'static str, path: String) -> String {
@@ -90,9 +90,9 @@ impl Operator {
                     .await
                     .ok()?;
                 stream.write_all(&mut vec![request]).await.ok()?;
-                let mut answer = BytesMut::new();
-                while stream.read_into(&mut answer).await.ok()? > 0 {}
-                Some(String::from_utf8_lossy(&answer).into_owned())
+                let mut response = BytesMut::new();
+                while stream.read_into(&mut response).await.ok()? > 0 {}
+                Some(String::from_utf8_lossy(&response).into_owned())
             }
         });
         asked.unwrap_or_default()

@@ -140,7 +140,7 @@ fn links_that_are_slower_than_the_clients_slow_those_down() {
     let epochs = cluster.epochs(1);
     cluster
         .link(|from, to| Some(Link { bytes_per_second: Some(1_000_000), ..plan.link(from, to)? }));
-    // They send again after half a second without an answer, which is 6 MB/s.
+    // They send again after half a second without a response, which is 6 MB/s.
     let flood =
         Load::start(cluster, Rate { producers: 10, batch_bytes: 100_000, ..Rate::trickle(3) });
     for _ in 0..5 {

@@ -23,8 +23,8 @@ struct Pool {
 struct Seen {
     /// How often a node has called another one lost.
     losses: Cell<usize>,
-    /// The nodes that have had an answer from all configured addresses.
-    answered: Cell<usize>,
+    /// The nodes that have had a response from all configured addresses.
+    responded: Cell<usize>,
 }
 
 impl Pool {
@@ -57,18 +57,18 @@ impl Pool {
 async fn talk(shard: Shard, node: i32, timings: Timings, seen: Rc<Seen>) {
     let socket = shard.datagrams(([0; 4], 7946).into()).unwrap();
     let (uuid, life) = (Uuid::from_u128(node as u128), shard.wall_ms() as u64);
-    let Timings { probe_wait, probe_period, answer_wait, .. } = timings;
+    let Timings { probe_wait, probe_period, response_wait, .. } = timings;
     let options = Options {
         own: Member::new(wal::NodeId(node), uuid, life, format!("node{node}"), [7946, 9093]),
         cluster_name: "test".to_owned(),
         key: None,
         join: (1..=3).map(|node| (format!("node{node}"), 7946)).collect(),
-        timing: Timing { probe_wait, probe_period, answer_wait },
+        timing: Timing { probe_wait, probe_period, response_wait },
     };
     let (known, is_waiting) = (Cell::new(0_usize), Cell::new(true));
     let note = move |View { members, silent }| {
-        let is_answered = silent.is_empty() && is_waiting.replace(false);
-        seen.answered.set(seen.answered.get() + usize::from(is_answered));
+        let has_response = silent.is_empty() && is_waiting.replace(false);
+        seen.responded.set(seen.responded.get() + usize::from(has_response));
         seen.losses
             .set(seen.losses.get() + known.replace(members.len()).saturating_sub(members.len()));
     };
@@ -88,12 +88,14 @@ fn only_a_node_that_is_gone_is_lost_although_a_fifth_of_all_datagrams_is() {
 
 /// No cluster is founded before that. At 120 ms, a second call still hides that the wait is too short.
 #[test]
-fn distant_addresses_count_as_answered_after_the_first_call() {
+fn distant_addresses_count_as_reached_after_the_first_call() {
     let timings = Timings::for_round_trip(ms(160));
-    for (answer_wait, is_in_time) in [(timings.answer_wait, true), (near().answer_wait, false)] {
-        let pool = Pool::new(ms(160), 0, Timings { answer_wait, ..timings });
+    for (response_wait, is_in_time) in
+        [(timings.response_wait, true), (near().response_wait, false)]
+    {
+        let pool = Pool::new(ms(160), 0, Timings { response_wait, ..timings });
         pool.world.run_for(ms(700));
-        assert_eq!(pool.seen.answered.get() == 3, is_in_time);
+        assert_eq!(pool.seen.responded.get() == 3, is_in_time);
     }
 }
 
@@ -101,5 +103,5 @@ fn distant_addresses_count_as_answered_after_the_first_call() {
 #[ignore = "tests/simulate.sh --day runs it"]
 fn a_day_with_jitter_and_loss_has_no_lost_node() {
     let pool = Pool::new(ms(80), 10_000, Timings::for_round_trip(ms(80)));
-    assert_eq!((pool.losses_in(seconds(86_400)), pool.seen.answered.get()), (0, 3));
+    assert_eq!((pool.losses_in(seconds(86_400)), pool.seen.responded.get()), (0, 3));
 }

@@ -1,4 +1,4 @@
-//! Producers with acks=all that note when they were answered, and how long they had waited.
+//! Producers with acks=all that note when they got their responses, and how long they had waited.
 //!
 //! Each has a connection of its own and one request in flight. They stand for clients with a short request timeout.
 
@@ -40,11 +40,11 @@ pub struct Load {
 
 #[derive(Default)]
 struct Shared {
-    answers: RefCell<Vec<Answer>>,
+    responses: RefCell<Vec<Response>>,
     ends: Cell<bool>,
 }
 
-struct Answer {
+struct Response {
     partition: usize,
     at: Instant,
     latency: Duration,
@@ -72,7 +72,7 @@ impl Load {
             async move { drop(rt::join_all(all).await) }
         });
         cluster.world.run_for(ms(1000));
-        load.shared.answers.take();
+        load.shared.responses.take();
         load
     }
 
@@ -83,16 +83,16 @@ impl Load {
     /// The median and the 99th percentile of the latencies since the last call.
     pub fn latencies(&self) -> (Duration, Duration) {
         let mut all: Vec<Duration> =
-            self.shared.answers.take().iter().map(|it| it.latency).collect();
+            self.shared.responses.take().iter().map(|it| it.latency).collect();
         all.sort_unstable();
         (all[all.len() / 2], all[all.len() * 99 / 100])
     }
 
     /// The longest time between two moments in which a partition has acknowledged nothing.
     pub fn pause(&self, since: Instant, until: Instant) -> Duration {
-        let answers = self.shared.answers.borrow();
+        let responses = self.shared.responses.borrow();
         let longest = |partition| {
-            let own = answers.iter().filter(|it| it.partition == partition && it.at > since);
+            let own = responses.iter().filter(|it| it.partition == partition && it.at > since);
             let times: Vec<Instant> =
                 [since].into_iter().chain(own.map(|it| it.at)).chain([until]).collect();
             times.windows(2).map(|pair| pair[1].saturating_since(pair[0])).max().unwrap()
@@ -123,15 +123,15 @@ async fn write(
             while !shared.ends.get() {
                 shard.sleep_until(due).await;
                 let sent = shard.now();
-                let Ok(Ok(answer)) = shard.timeout(PATIENCE, connection.call(&request, 9)).await
+                let Ok(Ok(response)) = shard.timeout(PATIENCE, connection.call(&request, 9)).await
                 else {
                     break;
                 };
-                if answer.responses[0].partition_responses[0].error_code != 0 {
+                if response.responses[0].partition_responses[0].error_code != 0 {
                     break;
                 }
                 let at = shard.now();
-                shared.answers.borrow_mut().push(Answer { partition, at, latency: at - sent });
+                shared.responses.borrow_mut().push(Response { partition, at, latency: at - sent });
                 due = sent + rate.interval;
             }
         }

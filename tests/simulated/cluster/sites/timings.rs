@@ -49,8 +49,8 @@ fn the_ends_of_many_partitions_take_one_round_trip() {
             // The first request also opens the connections for calls.
             client.call(1, &request, 5).await;
             let since = client.shard.now();
-            let answer = client.call(1, &request, 5).await;
-            assert!(answer.topics[0].partitions.iter().all(|it| it.error_code == 0));
+            let response = client.call(1, &request, 5).await;
+            assert!(response.topics[0].partitions.iter().all(|it| it.error_code == 0));
             client.shard.now() - since
         })
     };

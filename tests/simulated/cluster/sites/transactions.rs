@@ -14,7 +14,7 @@ use crate::cluster::ground::Cluster;
 
 const CONCURRENT_TRANSACTIONS: i16 = 51;
 
-/// The answers to the first request of each transaction.
+/// The responses to the first request of each transaction.
 type Codes = Rc<RefCell<Vec<i16>>>;
 
 fn begin_producer(cluster: &Cluster) -> Codes {
@@ -32,9 +32,9 @@ async fn commit_for_ever(client: ClusterClient, codes: Codes) {
     let add = requests::add_partitions(producer, TOPIC, &[0, 1, 2]);
     let end = requests::end_transaction(producer, true);
     loop {
-        let answer = client.call(node, &add, 3).await;
+        let response = client.call(node, &add, 3).await;
         let code =
-            answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code;
+            response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code;
         codes.borrow_mut().push(code);
         if code == 0 {
             client.shard.sleep(ms(client.shard.random() % 300)).await;

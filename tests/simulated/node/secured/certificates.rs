@@ -31,8 +31,8 @@ pub fn acceptor(ours: &Authority, clients: fn(Authorities) -> ClientAuth) -> Rel
 async fn topics(node: &Node, trust: Trust) -> Option<Vec<String>> {
     let socket = node.shard.connect(([127, 0, 0, 1], OPEN_PORT).into()).await.unwrap();
     let mut client = Client::over(Transport::connect(socket, NODE_NAME, &trust).await.ok()?, "tls");
-    let answer = client.call(&MetadataRequest::default().with_topics(None), 12).await.ok()?;
-    Some(answer.topics.into_iter().map(|it| it.name.unwrap().to_string()).collect())
+    let response = client.call(&MetadataRequest::default().with_topics(None), 12).await.ok()?;
+    Some(response.topics.into_iter().map(|it| it.name.unwrap().to_string()).collect())
 }
 
 #[test]

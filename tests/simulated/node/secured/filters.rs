@@ -1,4 +1,4 @@
-//! Answers contain only what their client may see, and denied parts of a request have no effect.
+//! Responses contain only what their client may see, and denied parts of a request have no effect.
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
@@ -22,9 +22,9 @@ async fn prepare(node: &Node) -> (Client, Client) {
 async fn metadata(client: &mut Client, name: Option<&'static str>, version: i16) -> Vec<String> {
     let asked =
         name.map(|it| vec![MetadataRequestTopic::default().with_name(Some(TopicName(it.into())))]);
-    let answer =
+    let response =
         client.call(&MetadataRequest::default().with_topics(asked), version).await.unwrap();
-    answer
+    response
         .topics
         .into_iter()
         .map(|it| format!("{} {}", it.name.unwrap().0, it.error_code))
@@ -80,8 +80,8 @@ fn denied_records_are_neither_written_nor_read_through_a_session() {
             let read =
                 alice.call(&next, 12).await.unwrap().responses.remove(0).partitions.remove(0);
             assert_eq!((read.error_code, read.records.unwrap_or_default().len()), (29, 0));
-            let unanswered = talk::produce_request(0, 100, records).with_acks(0);
-            assert!(node.shard.timeout(SECOND, alice.call(&unanswered, 9)).await.unwrap().is_err());
+            let in_flight = talk::produce_request(0, 100, records).with_acks(0);
+            assert!(node.shard.timeout(SECOND, alice.call(&in_flight, 9)).await.unwrap().is_err());
         },
     );
 }
@@ -89,8 +89,8 @@ fn denied_records_are_neither_written_nor_read_through_a_session() {
 /// Writes a record, and returns the error code and the bytes that the waiting Fetch of alice gets.
 async fn write_and_receive(admin: &mut Client, alice: &mut Client) -> (i16, usize) {
     assert_eq!(talk::produce(admin, batch(1).build().unwrap().bytes).await.error_code, 0);
-    let mut answer = alice.receive::<FetchRequest>(12).await.unwrap();
-    let read = answer.responses.remove(0).partitions.remove(0);
+    let mut response = alice.receive::<FetchRequest>(12).await.unwrap();
+    let read = response.responses.remove(0).partitions.remove(0);
     (read.error_code, read.records.unwrap_or_default().len())
 }
 
@@ -135,13 +135,13 @@ fn a_client_without_acls_learns_which_ids_exist_and_that_it_may_do_nothing() {
             for (id, code) in [(known, 29), (uuid::Uuid::from_u128(7), 100)] {
                 let mut request = fetch();
                 (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), id);
-                let answer = alice.call(&request, 13).await.unwrap();
-                assert_eq!(answer.responses[0].partitions[0].error_code, code);
+                let response = alice.call(&request, 13).await.unwrap();
+                assert_eq!(response.responses[0].partitions[0].error_code, code);
             }
             let asked =
                 DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-            let answer = alice.call(&asked, 1).await.unwrap();
-            assert_eq!((answer.error_code, answer.cluster_authorized_operations), (0, 0));
+            let response = alice.call(&asked, 1).await.unwrap();
+            assert_eq!((response.error_code, response.cluster_authorized_operations), (0, 0));
         },
     );
 }
@@ -197,8 +197,9 @@ fn groups_and_their_offsets_are_hidden() {
                     .with_name(TopicName(name.into()))
                     .with_partition_indexes(vec![0])
             });
-            let answer = alice.call(&all.clone().with_topics(Some(named.into())), 7).await.unwrap();
-            let codes = answer.topics.iter().map(|it| it.partitions[0].error_code);
+            let response =
+                alice.call(&all.clone().with_topics(Some(named.into())), 7).await.unwrap();
+            let codes = response.topics.iter().map(|it| it.partitions[0].error_code);
             assert_eq!(Vec::from_iter(codes), [0, 29]);
             let group = OffsetFetchRequestGroup::default().with_group_id(id("g")).with_topics(None);
             let batched = OffsetFetchRequest::default().with_groups(vec![group]);

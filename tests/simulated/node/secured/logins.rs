@@ -27,8 +27,8 @@ fn nothing_is_served_before_a_login() {
             assert!(client.call(&ApiVersionsRequest::default(), 0).await.is_err());
             for (mechanism, code) in [("plain", 33), ("SCRAM-SHA-256", 33), ("PLAIN", 0)] {
                 let mut client = node.connect(PORT).await;
-                let answer = client.call(&handshake(mechanism), 1).await.unwrap();
-                assert_eq!((answer.error_code, answer.mechanisms.len()), (code, 2));
+                let response = client.call(&handshake(mechanism), 1).await.unwrap();
+                assert_eq!((response.error_code, response.mechanisms.len()), (code, 2));
                 assert!(!is_served(&mut client).await);
             }
             for mechanism in [Mechanism::Plain, SCRAM] {
@@ -156,9 +156,9 @@ fn an_api_that_is_always_refused_needs_a_session_too() {
         |security| security.session_max = Some(20 * SECOND),
         |node| async move {
             let mut client = node.client("alice").await;
-            for is_answered in [true, false] {
-                let answer = client.call(&AlterReplicaLogDirsRequest::default(), 2).await;
-                assert_eq!(answer.is_ok(), is_answered);
+            for has_response in [true, false] {
+                let response = client.call(&AlterReplicaLogDirsRequest::default(), 2).await;
+                assert_eq!(response.is_ok(), has_response);
                 node.shard.sleep(20 * SECOND).await;
             }
         },
@@ -230,8 +230,11 @@ fn a_failed_login_gets_the_code_and_the_text_of_kafka() {
             ] {
                 let mut client = node.connect(PORT).await;
                 client.call(&handshake(mechanism), 1).await.unwrap();
-                let answer = client.call(&token(sent), 2).await.unwrap();
-                assert_eq!((answer.error_code, answer.error_message.as_deref()), (58, Some(text)));
+                let response = client.call(&token(sent), 2).await.unwrap();
+                assert_eq!(
+                    (response.error_code, response.error_message.as_deref()),
+                    (58, Some(text))
+                );
                 assert!(!is_served(&mut client).await);
             }
         },
@@ -239,7 +242,7 @@ fn a_failed_login_gets_the_code_and_the_text_of_kafka() {
 }
 
 #[test]
-fn answers_name_the_listener_that_was_asked() {
+fn responses_name_the_listener_that_was_asked() {
     run(
         |_| {},
         |node| async move {

@@ -67,7 +67,7 @@ fn cases(api: K, version: i16) -> &'static [&'static [Need]] {
         K::CreateAcls | K::DeleteAcls | K::AlterUserScramCredentials | K::ElectLeaders
         | K::AlterPartitionReassignments | K::AlterReplicaLogDirs | K::UpdateFeatures
         | K::UnregisterBroker => &[&[(Alter, Cluster)]],
-        // `filters.rs` and `tokens.rs` test the answers of lists and of tokens.
+        // `filters.rs` and `tokens.rs` test the responses of lists and of tokens.
         K::ApiVersions | K::SaslHandshake | K::SaslAuthenticate | K::DescribeCluster
         | K::ListGroups | K::ListTransactions | K::CreateDelegationToken | K::RenewDelegationToken
         | K::ExpireDelegationToken | K::DescribeDelegationToken | K::GetTelemetrySubscriptions
@@ -204,7 +204,7 @@ fn request(api: &Api, version: i16, needs: &[Need], topic: uuid::Uuid) -> Bytes 
     encoded.freeze()
 }
 
-/// Sends a request, and looks for a denial anywhere in its answer.
+/// Sends a request, and looks for a denial anywhere in its response.
 async fn denial(client: &mut Client, api: &Api, version: i16, body: Bytes) -> Option<i16> {
     let header = RequestHeader::default()
         .with_request_api_key(api.key as i16)
@@ -216,10 +216,10 @@ async fn denial(client: &mut Client, api: &Api, version: i16, body: Bytes) -> Op
         .send_bytes([&(frame.len() as u32).to_be_bytes()[..], &frame].concat().into())
         .await
         .unwrap();
-    let answer =
+    let response =
         client.receive_frame().await.unwrap_or_else(|error| panic!("{api:?} {version}: {error}"));
-    let answer = answer.slice(4 + api.response_header_version(version) as usize..);
-    let decoded = ResponseKind::decode(api.key, &mut answer.clone(), version).unwrap();
+    let response = response.slice(4 + api.response_header_version(version) as usize..);
+    let decoded = ResponseKind::decode(api.key, &mut response.clone(), version).unwrap();
     [29, 30, 31, 53].into_iter().find(|code| match &decoded {
         // These versions have no place for the code.
         ResponseKind::DescribeLogDirs(dirs) if version < 3 => {

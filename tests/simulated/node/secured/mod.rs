@@ -127,14 +127,14 @@ impl Node {
         client
     }
 
-    /// The status of the answer from the admin port.
+    /// The status of the response from the admin port.
     async fn http(&self, method: &str, path: &str) -> String {
         let stream = self.shard.connect(([127, 0, 0, 1], ADMIN_PORT).into()).await.unwrap();
         let head = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n\r\n");
         let _ = stream.write_all(&mut vec![head.into()]).await;
-        let mut answer = bytes::BytesMut::new();
-        while stream.read_into(&mut answer).await.is_ok_and(|bytes| bytes > 0) {}
-        String::from_utf8_lossy(&answer).split(' ').nth(1).unwrap_or("none").to_owned()
+        let mut response = bytes::BytesMut::new();
+        while stream.read_into(&mut response).await.is_ok_and(|bytes| bytes > 0) {}
+        String::from_utf8_lossy(&response).split(' ').nth(1).unwrap_or("none").to_owned()
     }
 
     async fn change(&self, changes: Vec<Change>) {

@@ -38,8 +38,8 @@ fn the_connections_of_a_user_share_the_most_specific_quota() {
             }
             let produce = talk::produce_request(0, 5000, batch(60_000).build().unwrap().bytes);
             for seconds in [0, 2, 8, 14] {
-                let answer = node.client("alice").await.call(&produce, 9).await.unwrap();
-                assert_eq!((answer.throttle_time_ms + 500) / 1000, seconds);
+                let response = node.client("alice").await.call(&produce, 9).await.unwrap();
+                assert_eq!((response.throttle_time_ms + 500) / 1000, seconds);
                 assert_eq!(admin.call(&produce, 9).await.unwrap().throttle_time_ms, 0);
             }
             set(&mut admin, "user", "consumer_byte_rate", 1e4).await;
@@ -47,11 +47,11 @@ fn the_connections_of_a_user_share_the_most_specific_quota() {
             for _ in 0..11 {
                 admin.call(&fetch(), 12).await.unwrap();
             }
-            // Ten answers of 60 kB are paid for, less the burst of ten seconds.
+            // Ten responses of 60 kB are paid for, less the burst of ten seconds.
             assert_eq!(node.shard.now().saturating_since(start).as_secs(), 50);
-            let answer = node.client("admin").await.call(&fetch(), 12).await.unwrap();
+            let response = node.client("admin").await.call(&fetch(), 12).await.unwrap();
             assert!(
-                answer.responses.is_empty() && answer.throttle_time_ms > 0,
+                response.responses.is_empty() && response.throttle_time_ms > 0,
                 "a new connection escapes"
             );
         },
@@ -67,10 +67,10 @@ fn too_many_new_partitions_are_refused_or_delayed() {
             for (name, count, version, expected) in
                 [("a", 15, 7, (0, 0)), ("b", 2, 7, (89, 4)), ("c", 2, 5, (0, 6))]
             {
-                let answer =
+                let response =
                     node.client("admin").await.call(&creation(name, count), version).await.unwrap();
                 assert_eq!(
-                    (answer.topics[0].error_code, (answer.throttle_time_ms + 500) / 1000),
+                    (response.topics[0].error_code, (response.throttle_time_ms + 500) / 1000),
                     expected
                 );
             }
@@ -128,8 +128,8 @@ fn parallel_connections_do_not_multiply_the_mutation_rate() {
             }
             let mut codes = Vec::new();
             for client in &mut clients {
-                let answer = client.receive::<CreateTopicsRequest>(7).await.unwrap();
-                codes.push(answer.topics[0].error_code);
+                let response = client.receive::<CreateTopicsRequest>(7).await.unwrap();
+                codes.push(response.topics[0].error_code);
             }
             codes.sort_unstable();
             assert_eq!(codes, [0, 89]);
@@ -154,9 +154,9 @@ fn an_address_opens_connections_at_its_rate() {
             }
             for _ in 0..2 {
                 for is_served in [true, true, false, false] {
-                    let answer =
+                    let response =
                         node.connect(PORT).await.call(&ApiVersionsRequest::default(), 0).await;
-                    assert_eq!(answer.is_ok(), is_served);
+                    assert_eq!(response.is_ok(), is_served);
                 }
                 node.shard.sleep(SECOND).await;
             }
@@ -200,8 +200,8 @@ fn denied_requests_take_time_too() {
         |node| async move {
             set(&mut node.client("admin").await, "user=alice", "request_percentage", 0.0001).await;
             let mut alice = node.client("alice").await;
-            let answer = alice.call(&HeartbeatRequest::default(), 4).await.unwrap();
-            assert_eq!((answer.error_code, answer.throttle_time_ms), (30, 1000));
+            let response = alice.call(&HeartbeatRequest::default(), 4).await.unwrap();
+            assert_eq!((response.error_code, response.throttle_time_ms), (30, 1000));
         },
     );
 }
@@ -217,8 +217,8 @@ fn a_stranger_cannot_use_up_the_quota_of_a_client_id() {
             for _ in 0..30 {
                 node.connect(PORT).await.call(&ApiVersionsRequest::default(), 0).await.unwrap();
             }
-            let answer = admin.call(&MetadataRequest::default(), 12).await.unwrap();
-            assert_eq!(answer.throttle_time_ms, 0);
+            let response = admin.call(&MetadataRequest::default(), 12).await.unwrap();
+            assert_eq!(response.throttle_time_ms, 0);
         },
     );
 }

@@ -1,4 +1,4 @@
-//! Disks that fail, fill up or do not answer.
+//! Disks that fail, fill up or do not respond.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -85,7 +85,7 @@ fn a_frame_whose_sync_failed_is_durable_once_it_was_recovered() {
 }
 
 #[test]
-fn a_write_without_an_answer_is_reported() {
+fn a_write_without_a_response_is_reported() {
     let (world, node) = world(29, move |shard| async move {
         let options = WalOptions { fill_ahead: false, ..OPTIONS };
         let (wal, _) = open_with(&shard, options).await.unwrap();

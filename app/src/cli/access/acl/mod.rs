@@ -1,7 +1,7 @@
 //! `chronik-server acl`: create, list and delete ACLs (KIP-140, KIP-290).
 //!
 //! Filters are applied here, to all ACLs of the cluster. `delete` then names each ACL that it has shown,
-//! so it never deletes one that was created while it waited for the answer.
+//! so it never deletes one that was created while it waited for the confirmation.
 
 pub(crate) mod entry;
 mod explain;

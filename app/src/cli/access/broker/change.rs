@@ -1,7 +1,7 @@
 //! `broker config set` and `unset` (IncrementalAlterConfigs).
 //!
 //! All settings of a command change together or not at all. The broker checks them before anybody is
-//! asked. A change of the cluster also works while some nodes do not answer.
+//! asked. A change of the cluster also works while some nodes do not respond.
 
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use crate::cli::client::connect::Session;
 use crate::cli::output::list;
 use crate::failure::{Exit, Failure};
 
-/// The settings of the nodes that have answered, and why the others have not.
+/// The settings of the nodes that have responded, and why the others have not.
 pub(crate) struct Nodes {
     pub settings: BTreeMap<i32, Settings>,
     pub failures: BTreeMap<i32, Failure>,
@@ -47,7 +47,7 @@ impl Nodes {
         self.settings.values().find_map(|settings| settings.get(name))
     }
 
-    /// Fails unless all nodes have answered.
+    /// Fails unless all nodes have responded.
     pub(crate) fn outcome(&self) -> Result<(), Failure> {
         self.failures.values().next().cloned().map_or(Ok(()), Err)
     }

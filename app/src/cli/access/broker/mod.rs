@@ -91,7 +91,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     in_session(move |session| change.carry_out(session, own))
 }
 
-/// Nodes that agree about a setting share its row. If a node does not answer, the others are shown and
+/// Nodes that agree about a setting share its row. If a node does not respond, the others are shown and
 /// the command fails.
 async fn list_settings(session: Session, matches: ArgMatches) -> Result<(), Failure> {
     let nodes = Nodes::describe(&session, matches.get_one("node").copied()).await?;

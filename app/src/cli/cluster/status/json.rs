@@ -1,6 +1,6 @@
 //! The status of a cluster as JSON: the fields of `GET /cluster/status`, and what the text shows besides.
 //!
-//! What only HTTP tells is null if no broker answers it.
+//! What only HTTP tells is null if no broker responds to it.
 
 use serde_json::{json, Value};
 

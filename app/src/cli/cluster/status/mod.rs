@@ -1,7 +1,7 @@
 //! `chronik-server cluster status`: the nodes of a cluster, and the partitions that lack replicas.
 //!
-//! Kafka's protocol tells who is up and who leads what, and HTTP tells the rest if a broker answers it. Any node
-//! answers, so the command also works while others are down.
+//! Kafka's protocol tells who is up and who leads what, and HTTP tells the rest if a broker responds to it. Any node
+//! responds, so the command also works while others are down.
 
 mod json;
 mod racks;
@@ -56,7 +56,7 @@ struct Status {
     /// The members by id, and then those that are listed but have not joined or were removed.
     nodes: Vec<Node>,
     partitions: Vec<Partition>,
-    /// The answer of `GET /cluster/status`. Empty if there is none.
+    /// The response of `GET /cluster/status`. Empty if there is none.
     http: ClusterStatus,
     moves: Option<Verbatim<Moves>>,
 }
@@ -70,7 +70,7 @@ struct Node {
     leads: usize,
     replicas: usize,
     in_sync: usize,
-    /// The rest comes from the HTTP answer.
+    /// The rest comes from the HTTP response.
     raft_address: Option<String>,
     votes: Option<bool>,
     http: Member,
@@ -158,7 +158,7 @@ impl Status {
         self.members().filter(|node| node.http.stands_by != Some(true)).collect()
     }
 
-    /// Those that vote on the metadata: all active nodes, unless the HTTP answer names some.
+    /// Those that vote on the metadata: all active nodes, unless the HTTP response names some.
     fn voters(&self) -> Vec<&Node> {
         let mut voters = self.active();
         if voters.iter().any(|node| node.votes == Some(true)) {
@@ -258,7 +258,7 @@ async fn status(shard: Shard, bootstrap: String) -> Result<Status, Failure> {
         };
         match (asked, &mut failed) {
             (Ok((cluster, topics)), _) => {
-                // A listener with TLS or SASL answers no HTTP, and an admin port nothing else.
+                // A listener with TLS or SASL serves no HTTP, and an admin port nothing else.
                 for other in places.iter().filter(|other| *other != place) {
                     if body.is_none() {
                         body = http::read(&shard, other, "/cluster/status").await;

@@ -6,7 +6,7 @@ use shards::http::documents::{ClusterStatus, Rack, Verbatim};
 
 use crate::cli::output::{list, or_dash, plain, Table};
 
-/// A table, from the answer of `GET /cluster/status`. Nothing if there are fewer than two racks.
+/// A table, from the response of `GET /cluster/status`. Nothing if there are fewer than two racks.
 pub(crate) fn of(http: &ClusterStatus) -> String {
     let racks = http.racks.as_deref().unwrap_or_default();
     if racks.len() < 2 {

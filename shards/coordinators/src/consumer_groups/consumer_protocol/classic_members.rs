@@ -1,6 +1,6 @@
 //! Classic members in a group of the consumer protocol, during a migration (KIP-848).
 //!
-//! The coordinator acts as their leader. JoinGroup reports what a member owns and is answered at once,
+//! The coordinator acts as their leader. JoinGroup reports what a member owns and gets a response at once,
 //! SyncGroup returns its assignment, and Heartbeat tells it to join again when it can make a step. Its
 //! generation is its member epoch. Part of the coordinator; pure.
 
@@ -24,16 +24,16 @@ impl Turn<'_> {
         } else {
             request.member_id.clone()
         };
-        let answer = self.join_as(&id, request).unwrap_or_else(|error| {
-            JoinAnswer::error(
+        let response = self.join_as(&id, request).unwrap_or_else(|error| {
+            JoinResponse::error(
                 if is_new && error != GroupError::MemberIdRequired { "" } else { &id },
                 error,
             )
         });
-        self.out.answers.push(Answer::Join(token, answer));
+        self.out.responses.push(Response::Join(token, response));
     }
 
-    fn join_as(&mut self, id: &str, request: Join) -> Result<JoinAnswer, GroupError> {
+    fn join_as(&mut self, id: &str, request: Join) -> Result<JoinResponse, GroupError> {
         let (group, instance_id) = (self.consumers(), request.instance_id.as_deref());
         let is_known = group.members.contains_key(id) || group.static_member(instance_id).is_some();
         if !is_known && group.size() >= self.config.consumer.max_size {
@@ -68,7 +68,7 @@ impl Turn<'_> {
         if self.consumers().is_stable() && self.downgrade(None) {
             protocol.clone_from(&self.group.protocol);
         }
-        Ok(JoinAnswer {
+        Ok(JoinResponse {
             error: None,
             generation,
             protocol_type: Some(CONSUMER.to_owned()),
@@ -81,15 +81,17 @@ impl Turn<'_> {
     }
 
     pub(crate) fn sync_consumer(&mut self, token: Token, request: &Sync) {
-        let answer = self.assignment_for(request);
-        if answer.is_ok() {
+        let response = self.assignment_for(request);
+        if response.is_ok() {
             self.prolong_session(&request.member_id);
             self.time_rebalance(&request.member_id, false);
         }
-        self.out.answers.push(Answer::Sync(token, answer.unwrap_or_else(SyncAnswer::error)));
+        self.out
+            .responses
+            .push(Response::Sync(token, response.unwrap_or_else(SyncResponse::error)));
     }
 
-    fn assignment_for(&self, request: &Sync) -> Result<SyncAnswer, GroupError> {
+    fn assignment_for(&self, request: &Sync) -> Result<SyncResponse, GroupError> {
         let member =
             self.classic_member(&request.member_id, &request.instance_id, request.generation)?;
         let mut names =
@@ -105,7 +107,7 @@ impl Turn<'_> {
             return Err(GroupError::RebalanceInProgress);
         }
         let (protocol_type, protocol) = (request.protocol_type.clone(), request.protocol.clone());
-        Ok(SyncAnswer {
+        Ok(SyncResponse {
             error: None,
             protocol_type,
             protocol,

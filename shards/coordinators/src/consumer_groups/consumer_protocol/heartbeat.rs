@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::group::ConsumerGroup;
 use super::records::{ConsumerRecord, Holdings, Progress, Subscriber};
-use super::{ConsumerAnswer, ConsumerConfig, ConsumerHeartbeat, AWAY, JOIN, LEAVE};
+use super::{ConsumerConfig, ConsumerHeartbeat, ConsumerResponse, AWAY, JOIN, LEAVE};
 use crate::consumer_groups::coordinator::{Coordinator, Turn};
 use crate::consumer_groups::history::Why;
 use crate::consumer_groups::types::*;
@@ -16,7 +16,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         request: ConsumerHeartbeat,
-    ) -> Result<ConsumerAnswer, GroupError> {
+    ) -> Result<ConsumerResponse, GroupError> {
         check_form(&request, &self.config.consumer)?;
         if self.is_share_group(&request.group) || self.streams_size(&request.group).is_some() {
             return Err(GroupError::GroupIdNotFound);
@@ -53,7 +53,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         request: ConsumerHeartbeat,
-    ) -> Result<ConsumerAnswer, GroupError> {
+    ) -> Result<ConsumerResponse, GroupError> {
         if request.epoch == JOIN {
             self.group_or_new(&request.group);
         }
@@ -139,7 +139,7 @@ fn check_form(request: &ConsumerHeartbeat, config: &ConsumerConfig) -> Result<()
 impl Turn<'_> {
     /// The first member of this protocol joins a classic or new group. If it is refused, the group
     /// stays as it is.
-    fn upgrade_for(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
+    fn upgrade_for(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerResponse, GroupError> {
         let members = self.converted_members()?;
         let mut upgraded = ConsumerGroup::default();
         members.iter().cloned().for_each(|record| upgraded.apply(record));
@@ -150,9 +150,9 @@ impl Turn<'_> {
         self.stay(request)
     }
 
-    fn stay(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
+    fn stay(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerResponse, GroupError> {
         let (replaces, id) = (self.consumers().check_member(&request)?, request.member_id.as_str());
-        // Clients send all fields after an error, when they may have missed an answer.
+        // Clients send all fields after an error, when they may have missed a response.
         let is_full = request.rebalance_timeout_ms.is_some()
             && request.owned.is_some()
             && (request.topics.is_some() || request.regex.is_some());
@@ -161,7 +161,7 @@ impl Turn<'_> {
         let has_changed = self.reconcile(id, request.owned.as_ref());
         self.prolong_session(id);
         let member = &self.consumers().members[id];
-        Ok(ConsumerAnswer {
+        Ok(ConsumerResponse {
             epoch: member.progress.epoch,
             heartbeat_interval_ms: self.setting(
                 "consumer.heartbeat.interval.ms",
@@ -171,7 +171,7 @@ impl Turn<'_> {
         })
     }
 
-    fn depart(&mut self, request: &ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
+    fn depart(&mut self, request: &ConsumerHeartbeat) -> Result<ConsumerResponse, GroupError> {
         let id = &request.member_id;
         let member = self.consumers().member(id, request.instance_id.as_deref())?;
         if request.epoch == AWAY {
@@ -182,7 +182,7 @@ impl Turn<'_> {
         } else {
             self.remove_consumer(id, Why::Left);
         }
-        Ok(ConsumerAnswer { epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })
+        Ok(ConsumerResponse { epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })
     }
 }
 
@@ -204,9 +204,9 @@ impl ConsumerGroup {
                 .as_ref()
                 .is_some_and(|owned| owned.iter().all(|it| progress.assigned.contains_key(it)))
         };
-        let has_missed_answer =
+        let has_missed_response =
             request.epoch == progress.previous_epoch && request.epoch < progress.epoch;
-        (request.epoch == progress.epoch || has_missed_answer && owns_no_more())
+        (request.epoch == progress.epoch || has_missed_response && owns_no_more())
             .then_some(None)
             .ok_or(GroupError::FencedMemberEpoch)
     }

@@ -44,11 +44,13 @@ impl Turn<'_> {
         let (epoch, was_stable) = (self.first_epoch(), self.group.state() == State::Stable);
         for id in self.group.member_ids() {
             let again = GroupError::RebalanceInProgress;
-            self.out.answers.extend(
-                self.group.end_join(&id).map(|it| Answer::Join(it, JoinAnswer::error(&id, again))),
+            self.out.responses.extend(
+                self.group
+                    .end_join(&id)
+                    .map(|it| Response::Join(it, JoinResponse::error(&id, again))),
             );
-            self.out.answers.extend(
-                self.group.end_sync(&id).map(|it| Answer::Sync(it, SyncAnswer::error(again))),
+            self.out.responses.extend(
+                self.group.end_sync(&id).map(|it| Response::Sync(it, SyncResponse::error(again))),
             );
             self.remove_member(&id);
         }

@@ -131,7 +131,7 @@ pub struct ConsumerHeartbeat {
 pub type TopicFilter = std::sync::Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConsumerAnswer {
+pub struct ConsumerResponse {
     pub epoch: i32,
     pub heartbeat_interval_ms: i32,
     /// `None`: unchanged.

@@ -32,8 +32,8 @@ pub(super) struct PartitionGroups {
     topics: Rc<TopicIds>,
     coordinator: RefCell<Coordinator>,
     /// The requests that wait in the coordinator.
-    joins: RefCell<BTreeMap<Token, oneshot::Sender<JoinAnswer>>>,
-    syncs: RefCell<BTreeMap<Token, oneshot::Sender<SyncAnswer>>>,
+    joins: RefCell<BTreeMap<Token, oneshot::Sender<JoinResponse>>>,
+    syncs: RefCell<BTreeMap<Token, oneshot::Sender<SyncResponse>>>,
     next_token: Cell<u64>,
 
     alarm_moved: Notify,
@@ -53,7 +53,7 @@ impl Running for PartitionGroups {
         &self.journal
     }
 
-    /// Waiting requests are answered with NOT_COORDINATOR, because their senders are dropped.
+    /// Waiting requests get a response with NOT_COORDINATOR, because their senders are dropped.
     fn end(&self) {
         self.journal.end();
         self.joins.take();
@@ -189,7 +189,7 @@ impl PartitionGroups {
         outcome
     }
 
-    pub(super) async fn join(&self, request: Join) -> Result<JoinAnswer, GroupError> {
+    pub(super) async fn join(&self, request: Join) -> Result<JoinResponse, GroupError> {
         let (sender, receiver) = rt::oneshot();
         let token = self.new_token()?;
         self.joins.borrow_mut().insert(token, sender);
@@ -199,7 +199,7 @@ impl PartitionGroups {
         receiver.await.map_err(|_| GroupError::NotCoordinator)
     }
 
-    pub(super) async fn sync(&self, request: Sync) -> Result<SyncAnswer, GroupError> {
+    pub(super) async fn sync(&self, request: Sync) -> Result<SyncResponse, GroupError> {
         let (sender, receiver) = rt::oneshot();
         let token = self.new_token()?;
         self.syncs.borrow_mut().insert(token, sender);
@@ -226,7 +226,7 @@ impl PartitionGroups {
         Ok(Token(token))
     }
 
-    /// Queues the records and answers that the coordinator has produced.
+    /// Queues the records and responses that the coordinator has produced.
     fn settle(&self) {
         if self.journal.has_ended() {
             return;
@@ -237,13 +237,13 @@ impl PartitionGroups {
         let output = self.coordinator.borrow_mut().take_output();
         let encoded = self.coordinator.borrow_mut().take_encoded();
         self.journal.push(output.records.iter().map(Record::encode).chain(encoded).collect());
-        for answer in output.answers {
-            match answer {
-                Answer::Join(token, answer) => {
-                    self.deliver(self.joins.borrow_mut().remove(&token), answer)
+        for response in output.responses {
+            match response {
+                Response::Join(token, response) => {
+                    self.deliver(self.joins.borrow_mut().remove(&token), response)
                 }
-                Answer::Sync(token, answer) => {
-                    self.deliver(self.syncs.borrow_mut().remove(&token), answer)
+                Response::Sync(token, response) => {
+                    self.deliver(self.syncs.borrow_mut().remove(&token), response)
                 }
             }
         }
@@ -253,10 +253,10 @@ impl PartitionGroups {
         }
     }
 
-    /// Sends an answer when its records are committed. The connection may be closed by then.
-    fn deliver<T: 'static>(&self, waiting: Option<oneshot::Sender<T>>, answer: T) {
+    /// Sends a response when its records are committed. The connection may be closed by then.
+    fn deliver<T: 'static>(&self, waiting: Option<oneshot::Sender<T>>, response: T) {
         if let Some(waiting) = waiting {
-            self.journal.then(|| drop(waiting.send(answer)));
+            self.journal.then(|| drop(waiting.send(response)));
         }
     }
 

@@ -487,7 +487,7 @@ fn a_group_that_is_too_large_is_refused_alone() {
     });
 }
 
-/// Whatever the log refuses is in the state of the coordinator and must not be answered from there.
+/// Whatever the log refuses is in the state of the coordinator and must not be served from there.
 #[test]
 fn a_coordinator_whose_batch_is_refused_begins_again_with_what_the_log_holds() {
     sim(|shard| async move {

@@ -1,4 +1,4 @@
-//! Members of the consumer protocol under random events: answers get lost, members leave or fall silent,
+//! Members of the consumer protocol under random events: responses get lost, members leave or fall silent,
 //! the topic is created again, and a successor takes over from a compacted log.
 //!
 //! No partition ever has two owners, and in the end each has one. `tests/differential` compares the
@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::World;
 use crate::consumer_groups::consumer_protocol::{
-    ConsumerAnswer, ConsumerHeartbeat, Partitions, AWAY, JOIN, LEAVE,
+    ConsumerHeartbeat, ConsumerResponse, Partitions, AWAY, JOIN, LEAVE,
 };
 use crate::consumer_groups::coordinator::GroupsConfig;
 use crate::consumer_groups::types::GroupError;
@@ -42,7 +42,7 @@ impl World {
     pub(super) fn send(
         &mut self,
         request: ConsumerHeartbeat,
-    ) -> Result<ConsumerAnswer, GroupError> {
+    ) -> Result<ConsumerResponse, GroupError> {
         self.coordinator.consumer_heartbeat(self.now(), request)
     }
 
@@ -60,8 +60,8 @@ impl World {
             ..ConsumerHeartbeat::default()
         };
         match self.coordinator.consumer_heartbeat(self.now(), request) {
-            Ok(answer) if answer.epoch > JOIN => {
-                Client { epoch: answer.epoch, owned: answer.assignment.unwrap(), ..*client }
+            Ok(response) if response.epoch > JOIN => {
+                Client { epoch: response.epoch, owned: response.assignment.unwrap(), ..*client }
             }
             left => Client {
                 life: client.life + u32::from(left.is_ok() && number == 0),

@@ -31,7 +31,7 @@ impl World {
     }
 
     fn join_alone(&mut self, request: Join) -> String {
-        let JoinAnswer { member_id, generation, .. } = self.join(request);
+        let JoinResponse { member_id, generation, .. } = self.join(request);
         let sync = Sync {
             group: "g".into(),
             generation,

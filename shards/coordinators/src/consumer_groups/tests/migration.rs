@@ -41,18 +41,18 @@ fn assignment(numbers: &[i32]) -> Bytes {
 }
 
 impl World {
-    /// Sends a JoinGroup that is answered at once.
-    pub(super) fn join(&mut self, request: Join) -> JoinAnswer {
+    /// Sends a JoinGroup that gets a response at once.
+    pub(super) fn join(&mut self, request: Join) -> JoinResponse {
         self.coordinator.join(self.now(), Token(0), request);
-        match self.settle().answers.pop() {
-            Some(Answer::Join(_, answer)) => answer,
+        match self.settle().responses.pop() {
+            Some(Response::Join(_, response)) => response,
             other => panic!("the join is answered with {other:?}"),
         }
     }
 
     /// Makes `g` a stable classic group of one member, and returns its id.
     fn classic(&mut self, owned: &[i32], assigned: &[i32]) -> String {
-        let JoinAnswer { member_id, generation, .. } = self.join(join("", owned));
+        let JoinResponse { member_id, generation, .. } = self.join(join("", owned));
         let request = Sync {
             group: "g".to_owned(),
             generation,

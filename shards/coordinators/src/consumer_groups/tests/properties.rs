@@ -1,5 +1,5 @@
 //! Random events against what must always hold: nothing panics; a generation never goes back; at
-//! most one member leads each generation; every waiting request is answered once, and at the
+//! most one member leads each generation; every waiting request gets one response, and at the
 //! latest when the timers have run; and reading the log gives the state that wrote it.
 
 use super::*;
@@ -238,13 +238,13 @@ impl Model {
     }
 
     fn settle(&mut self) {
-        for answer in self.world.settle().answers {
-            let token = match &answer {
-                Answer::Join(token, _) | Answer::Sync(token, _) => *token,
+        for response in self.world.settle().responses {
+            let token = match &response {
+                Response::Join(token, _) | Response::Sync(token, _) => *token,
             };
             assert!(self.waiting.remove(&token), "{token:?} is answered twice");
-            if let Answer::Join(token, answer) = answer {
-                self.judge(&self.groups_of[&token].clone(), answer);
+            if let Response::Join(token, response) = response {
+                self.judge(&self.groups_of[&token].clone(), response);
             }
         }
         let reloaded = self.world.reloaded(0);
@@ -257,24 +257,24 @@ impl Model {
         }
     }
 
-    fn judge(&mut self, group: &str, answer: JoinAnswer) {
-        if answer.error.is_some_and(|error| error != GroupError::MemberIdRequired) {
+    fn judge(&mut self, group: &str, response: JoinResponse) {
+        if response.error.is_some_and(|error| error != GroupError::MemberIdRequired) {
             return;
         }
-        if !self.member_ids.contains(&answer.member_id) {
-            self.member_ids.push(answer.member_id.clone());
+        if !self.member_ids.contains(&response.member_id) {
+            self.member_ids.push(response.member_id.clone());
         }
-        if answer.error.is_some() {
+        if response.error.is_some() {
             return;
         }
-        let last = self.generations.entry(group.to_owned()).or_insert(answer.generation);
-        assert!(*last <= answer.generation, "generation {} after {last}", answer.generation);
-        *last = answer.generation;
-        if !answer.members.is_empty() && !answer.skip_assignment {
-            let key = (group.to_owned(), answer.generation);
-            let leader = self.leaders.entry(key).or_insert(answer.member_id.clone());
-            assert_eq!(*leader, answer.member_id, "two leaders of a generation");
-            assert_eq!(answer.leader, answer.member_id);
+        let last = self.generations.entry(group.to_owned()).or_insert(response.generation);
+        assert!(*last <= response.generation, "generation {} after {last}", response.generation);
+        *last = response.generation;
+        if !response.members.is_empty() && !response.skip_assignment {
+            let key = (group.to_owned(), response.generation);
+            let leader = self.leaders.entry(key).or_insert(response.member_id.clone());
+            assert_eq!(*leader, response.member_id, "two leaders of a generation");
+            assert_eq!(response.leader, response.member_id);
         }
     }
 }

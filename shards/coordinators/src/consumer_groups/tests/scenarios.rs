@@ -1,5 +1,5 @@
 //! Scenarios in text: `testdata/*.txt`. Each block is a command, a line of dashes, and what it
-//! gives: the outcome, then answers to waiting requests, then the records written. Lines before a
+//! gives: the outcome, then responses to waiting requests, then the records written. Lines before a
 //! command that begin with `#` say what the scenario shows. Run the tests with
 //! `CHRONIK_REWRITE=1` to write the output anew, and read the difference before committing it.
 //!
@@ -244,13 +244,13 @@ impl Player {
 
     fn settle(&mut self) {
         let output = self.world.settle();
-        for answer in output.answers {
-            let line = match answer {
-                Answer::Join(token, answer) => {
-                    format!("{}: {}", self.names[&token], joined(&answer))
+        for response in output.responses {
+            let line = match response {
+                Response::Join(token, response) => {
+                    format!("{}: {}", self.names[&token], joined(&response))
                 }
-                Answer::Sync(token, answer) => {
-                    format!("{}: {}", self.names[&token], synced(&answer))
+                Response::Sync(token, response) => {
+                    format!("{}: {}", self.names[&token], synced(&response))
                 }
             };
             self.say(line);
@@ -466,18 +466,18 @@ impl Player {
     }
 }
 
-fn joined(answer: &JoinAnswer) -> String {
-    if let Some(error) = answer.error {
-        return format!("{error:?} id={:?}", answer.member_id);
+fn joined(response: &JoinResponse) -> String {
+    if let Some(error) = response.error {
+        return format!("{error:?} id={:?}", response.member_id);
     }
-    let mut line = format!("generation {} id={}", answer.generation, answer.member_id);
-    let protocol = (answer.protocol_type.as_deref(), answer.protocol.as_deref());
+    let mut line = format!("generation {} id={}", response.generation, response.member_id);
+    let protocol = (response.protocol_type.as_deref(), response.protocol.as_deref());
     let _ = write!(line, " {}/{}", protocol.0.unwrap_or("-"), protocol.1.unwrap_or("-"));
-    let _ = write!(line, " leader={}", answer.leader);
-    if answer.skip_assignment {
+    let _ = write!(line, " leader={}", response.leader);
+    if response.skip_assignment {
         line.push_str(" skip-assignment");
     }
-    for member in &answer.members {
+    for member in &response.members {
         let instance = member.instance_id.as_ref().map(|id| format!("/{id}"));
         let _ = write!(
             line,
@@ -490,14 +490,14 @@ fn joined(answer: &JoinAnswer) -> String {
     line
 }
 
-fn synced(answer: &SyncAnswer) -> String {
-    match answer.error {
+fn synced(response: &SyncResponse) -> String {
+    match response.error {
         Some(error) => format!("{error:?}"),
         None => format!(
             "{}/{} assignment {}",
-            answer.protocol_type.as_deref().unwrap_or("-"),
-            answer.protocol.as_deref().unwrap_or("-"),
-            text(&answer.assignment)
+            response.protocol_type.as_deref().unwrap_or("-"),
+            response.protocol.as_deref().unwrap_or("-"),
+            text(&response.assignment)
         ),
     }
 }

@@ -1,5 +1,5 @@
 //! When a coordinator sends markers: in simulated time, against a log in memory and a partition
-//! whose answers the test chooses.
+//! whose responses the test chooses.
 
 use super::*;
 use crate::consumer_groups::runtime::tests::MemoryLog;
@@ -11,7 +11,7 @@ const A_WHILE: Duration = Duration::from_secs(2);
 
 /// A cluster with one partition, which keeps every marker that is sent to it.
 struct OnePartition {
-    answer: Cell<Result<(), MarkerError>>,
+    response: Cell<Result<(), MarkerError>>,
     sent: Rc<RefCell<Vec<Decision>>>,
 }
 
@@ -29,10 +29,10 @@ impl Cluster for OnePartition {
         _: &TopicPartition,
         decision: Decision,
     ) -> LocalFuture<Result<Option<LogPosition>, MarkerError>> {
-        let (sent, answer) = (self.sent.clone(), self.answer.get());
+        let (sent, response) = (self.sent.clone(), self.response.get());
         Box::pin(async move {
             sent.borrow_mut().push(decision);
-            answer.map(|()| None)
+            response.map(|()| None)
         })
     }
 }
@@ -45,7 +45,7 @@ async fn ending(
     let config =
         TransactionsConfig { timeout_check: A_WHILE, expiry_check: A_WHILE, expiration_ms: 60_000 };
     let (transactions, log) = (Transactions::new(shard, config), MemoryLog::new(shard));
-    let cluster = Rc::new(OnePartition { answer: Cell::new(Err(refusal)), sent: Rc::default() });
+    let cluster = Rc::new(OnePartition { response: Cell::new(Err(refusal)), sent: Rc::default() });
     transactions.lead(P, EPOCH, log.clone(), cluster.clone());
     let producer = transactions.init(P, ("t", "User:ANONYMOUS"), 60_000, None).await.unwrap();
     let partitions = vec![("topic".to_owned(), 0)];
@@ -67,7 +67,7 @@ fn a_coordinator_sends_a_marker_again_only_if_it_is_confirmed() {
         let (transactions, log, cluster) = ending(&shard, MarkerError::Unavailable).await;
         assert!(cluster.sent.take().len() > 1);
         log.lost.set(true);
-        cluster.answer.set(Ok(()));
+        cluster.response.set(Ok(()));
         shard.sleep(A_WHILE).await;
         assert_eq!(cluster.sent.take(), []);
         log.lost.set(false);
@@ -93,7 +93,7 @@ fn a_coordinator_that_was_replaced_while_it_loaded_sends_no_marker() {
 fn a_marker_of_an_operator_does_not_fence_the_coordinator() {
     rt::sim::run(1, |shard| async move {
         let (transactions, _, cluster) = ending(&shard, MarkerError::CoordinatorFenced(99)).await;
-        cluster.answer.set(Ok(()));
+        cluster.response.set(Ok(()));
         shard.sleep(A_WHILE).await;
         let sent = cluster.sent.take();
         assert_eq!(sent[0].coordinator_epoch, EPOCH);

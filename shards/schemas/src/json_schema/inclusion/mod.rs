@@ -1,6 +1,6 @@
 //! Whether one JSON schema accepts every value that another does.
 //!
-//! The checker answers yes only if it can show it, apart from two rules of Confluent's registry: a
+//! The checker says yes only if it can show it, apart from two rules of Confluent's registry: a
 //! property with a default may become required, and `oneOf` may get alternatives that overlap.
 //! This file takes `allOf`, `anyOf` and `oneOf` apart; `keywords` compares what remains.
 

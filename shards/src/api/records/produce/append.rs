@@ -19,7 +19,7 @@ use rt::Shard;
 use wal::{GroupId, Index};
 
 use super::patience::{Cause, Patience};
-use super::{Acks, Append, PartitionAnswer, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
+use super::{Acks, Append, PartitionRequest, PartitionResponse, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::transactions::admission_code;
 use crate::config::spare_replicas::demandable;
 use crate::config::Acknowledge;
@@ -52,21 +52,21 @@ pub(super) struct Appender<'a> {
     pub acknowledge: Acknowledge,
 }
 
-/// The answer for the result of a [`start`] at this time.
+/// The response for the result of a [`start`] at this time.
 pub(super) async fn conclude(
     appender: &Appender<'_>,
     group: GroupId,
-    started: Result<Started, PartitionAnswer>,
+    started: Result<Started, PartitionResponse>,
     at: rt::Instant,
-) -> PartitionAnswer {
+) -> PartitionResponse {
     let mut told = match started {
         Ok(started) => {
             let mut stopwatch = Stopwatch::since(started.timed_since);
             stopwatch.lap(appender.shard, Phase::Shard);
-            let answer = finish(appender, started, at, &mut stopwatch).await;
+            let response = finish(appender, started, at, &mut stopwatch).await;
             stopwatch.lap(appender.shard, Phase::Replicas);
             stopwatch.stop(appender.phases, Timed::Produce);
-            answer
+            response
         }
         Err(told) => told,
     };
@@ -74,7 +74,7 @@ pub(super) async fn conclude(
     if told.error == ErrorCode::OutOfOrderSequenceNumber
         && !still_leads(appender.table, group).await
     {
-        told = PartitionAnswer::failed(ErrorCode::NotLeaderOrFollower, None);
+        told = PartitionResponse::failed(ErrorCode::NotLeaderOrFollower, None);
     }
     note_health(appender, group, &told, at);
     told
@@ -90,15 +90,15 @@ async fn still_leads(table: &PartitionTable, group: GroupId) -> bool {
 fn note_health(
     appender: &Appender<'_>,
     group: GroupId,
-    answer: &PartitionAnswer,
+    response: &PartitionResponse,
     arrived: rt::Instant,
 ) {
     let (failures, operation) = (&appender.stats.failures, Operation::Produce(group));
-    if answer.error.is_none() {
+    if response.error.is_none() {
         return failures.succeeded(operation);
     }
     let now = appender.shard.now();
-    let is_brokers_fault = match answer.error {
+    let is_brokers_fault = match response.error {
         ErrorCode::RequestTimedOut => now.saturating_since(arrived) >= Duration::from_secs(1),
         ErrorCode::NotLeaderOrFollower
         | ErrorCode::NotEnoughReplicas
@@ -110,8 +110,8 @@ fn note_health(
         partition.is_leader() && partition.has_min_in_sync() && !partition.config().is_imported()
     };
     if is_brokers_fault && appender.table.partition(group).is_some_and(seems_writable) {
-        let message = answer.explanation.as_ref().and_then(|it| it.message.as_deref());
-        failures.failed(operation, arrived, now, message.unwrap_or(answer.error.name()));
+        let message = response.explanation.as_ref().and_then(|it| it.message.as_deref());
+        failures.failed(operation, arrived, now, message.unwrap_or(response.error.name()));
     }
 }
 
@@ -128,14 +128,14 @@ impl Started {
         self.timed_since.is_some()
     }
 
-    /// The answer of an append that succeeds with a single wait. `None` if it needs [`conclude`], which
+    /// The response of an append that succeeds with a single wait. `None` if it needs [`conclude`], which
     /// also applies the time limit.
     pub(crate) fn poll_success(
         &mut self,
         stats: &Stats,
         group: GroupId,
         context: &mut Context<'_>,
-    ) -> Poll<Option<PartitionAnswer>> {
+    ) -> Poll<Option<PartitionResponse>> {
         let Stage::Appended(appended, wait) = &mut self.stage else { return Poll::Ready(None) };
         let outcome = ready!(Pin::new(&mut *wait).poll(context));
         *wait = Wait::Over(outcome);
@@ -175,13 +175,13 @@ pub(super) fn start(
     group: GroupId,
     request: &PartitionRequest,
     admit: impl FnOnce(&PartitionRef, &Claim, &Batch) -> oneshot::Receiver<Admitted>,
-) -> Result<Started, PartitionAnswer> {
+) -> Result<Started, PartitionResponse> {
     let append @ Append { batch, log_append_time_ms, terms, claim, follows_failure, sent, .. } =
         match request {
             PartitionRequest::Append(append) => append,
             PartitionRequest::Refuse(refused) => {
                 let log_start = partition_of(appender.table, group)?.borrow().log_start();
-                return Err(PartitionAnswer::refused(refused.clone(), log_start));
+                return Err(PartitionResponse::refused(refused.clone(), log_start));
             }
         };
     if *follows_failure {
@@ -230,14 +230,15 @@ fn repeated(
     partition: &PartitionRef,
     batch: &Batch,
     refused: &Refused,
-) -> Result<Appended, PartitionAnswer> {
+) -> Result<Appended, PartitionResponse> {
     let earlier = partition.borrow_mut().earlier_append(batch);
     let earlier = earlier.map_err(|error| refused_by(stats, partition, &error))?;
-    earlier.ok_or_else(|| PartitionAnswer::refused(refused.clone(), partition.borrow().log_start()))
+    earlier
+        .ok_or_else(|| PartitionResponse::refused(refused.clone(), partition.borrow().log_start()))
 }
 
-fn partition_of(table: &PartitionTable, group: GroupId) -> Result<PartitionRef, PartitionAnswer> {
-    table.find(group).map_err(|error| PartitionAnswer::failed(error, None))
+fn partition_of(table: &PartitionTable, group: GroupId) -> Result<PartitionRef, PartitionResponse> {
+    table.find(group).map_err(|error| PartitionResponse::failed(error, None))
 }
 
 /// The partition, if it is here, has enough replicas, and may be waited for. All errors are retriable.
@@ -245,7 +246,7 @@ fn partition_for_append(
     appender: &Appender<'_>,
     group: GroupId,
     append: &Append,
-) -> Result<PartitionRef, PartitionAnswer> {
+) -> Result<PartitionRef, PartitionResponse> {
     let partition = partition_of(appender.table, group)?;
     rt::prefetch(&*partition);
     partition.borrow().log().prefetch();
@@ -253,8 +254,8 @@ fn partition_for_append(
     if acks == Acks::All && !state.has_min_in_sync() {
         let reason = "fewer replicas are in sync than min.insync.replicas asks for";
         let message = appender.stats.refusals.note(Refusal::MinInSync, reason);
-        let refused = PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message));
-        return Err(PartitionAnswer { log_start: state.log_start(), ..refused });
+        let refused = PartitionResponse::failed(ErrorCode::NotEnoughReplicas, Some(message));
+        return Err(PartitionResponse { log_start: state.log_start(), ..refused });
     }
     // A new batch would only add to those that must give way.
     if append.must_yield.load(Relaxed)
@@ -280,7 +281,7 @@ fn not_admitted(
     partition: &PartitionRef,
     error: AdmissionError,
     Terms { version, .. }: Terms,
-) -> PartitionAnswer {
+) -> PartitionResponse {
     let code = match (&error, admission_code(&error, version >= ABORTABLE_SINCE)) {
         // Kafka finds an old epoch before it looks at the log, and tells no log start.
         (_, code @ ErrorCode::InvalidProducerEpoch) => code,
@@ -289,20 +290,20 @@ fn not_admitted(
         // Every producer retries this code.
         _ if error.is_undecided() => {
             let message = stats.refusals.note(Refusal::Coordinator, &error);
-            return PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message));
+            return PartitionResponse::failed(ErrorCode::NotEnoughReplicas, Some(message));
         }
         (_, code) => code,
     };
-    PartitionAnswer::failed(code, Some(error.to_string()))
+    PartitionResponse::failed(code, Some(error.to_string()))
 }
 
-fn refused_by(stats: &Stats, partition: &PartitionRef, error: &AppendError) -> PartitionAnswer {
+fn refused_by(stats: &Stats, partition: &PartitionRef, error: &AppendError) -> PartitionResponse {
     let message = match Refusal::of(error) {
         Some(cause) => stats.refusals.note(cause, error),
         None => error.to_string(),
     };
     let log_start = partition.borrow().log_start();
-    PartitionAnswer { log_start, ..PartitionAnswer::failed(error.code(), Some(message)) }
+    PartitionResponse { log_start, ..PartitionResponse::failed(error.code(), Some(message)) }
 }
 
 /// Counts an append, and returns what the request must wait for.
@@ -337,7 +338,7 @@ async fn finish(
     started: Started,
     at: rt::Instant,
     stopwatch: &mut Stopwatch,
-) -> PartitionAnswer {
+) -> PartitionResponse {
     let Started { partition, mut stage, what, .. } = started;
     let (until, own) = (at + what.terms.timeout, Cause::Partition(&partition));
     let group = partition.borrow().identity().owner.group;
@@ -355,7 +356,7 @@ async fn finish(
             }
             Stage::Queued(place, sent) => {
                 // A refusal costs some producers their order, or the batch. So it comes as late as it
-                // can while the client still waits for the answer.
+                // can while the client still waits for the response.
                 let appended = patience.wait(own, at + what.terms.timeout * 9 / 10, place).await;
                 stopwatch.lap(appender.shard, Phase::Disk);
                 let appended = appended.unwrap_or_else(|| {
@@ -400,16 +401,16 @@ async fn finish(
     };
     // The batch was appended, but a new leader may remove it. Then its retry must come first.
     appender.backlog.note_failure(group, what.end);
-    PartitionAnswer::failed(error, None)
+    PartitionResponse::failed(error, None)
 }
 
-fn success(partition: &PartitionRef, what: &Facts, appended: Appended) -> PartitionAnswer {
+fn success(partition: &PartitionRef, what: &Facts, appended: Appended) -> PartitionResponse {
     partition.borrow_mut().note_acknowledged(&appended, what.records);
-    PartitionAnswer {
+    PartitionResponse {
         base_offset: appended.base_offset,
         log_append_time_ms: appended.duplicate_of_ms.unwrap_or(what.log_append_time_ms),
         log_start: partition.borrow().log_start(),
-        ..PartitionAnswer::failed(ErrorCode::None, None)
+        ..PartitionResponse::failed(ErrorCode::None, None)
     }
 }
 

@@ -29,7 +29,7 @@ use crate::shard::coordination::admission::Claim;
 use crate::shard::validators::{Confirmation, ValidatedTopic};
 use crate::shard::Broker;
 
-/// The most batches in a request. Each takes about 2 KB until it is answered, however short it is.
+/// The most batches in a request. Each takes about 2 KB until it gets a response, however short it is.
 const BATCHES_MAX: usize = 100_000;
 
 /// How far the checks of one batch have come.

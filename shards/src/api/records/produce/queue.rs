@@ -24,7 +24,7 @@ use wal::GroupId;
 use super::append::{conclude, Started};
 use super::check::{batches, track_failures, Checked, Checks};
 use super::patience::CHECK_INTERVAL;
-use super::{append_all, appender, start, PartitionAnswer, PartitionRequest};
+use super::{append_all, appender, start, PartitionRequest, PartitionResponse};
 use crate::api::quotas;
 use crate::api::records::current_leaders::{
     awaits_successor, CurrentLeaders, SUCCESSOR_INTERVAL, SUCCESSOR_WAIT_MAX,
@@ -61,15 +61,15 @@ struct Pending {
     version: i16,
     size_bytes: u32,
     throttle_time_ms: i32,
-    is_unanswered: bool,
+    needs_no_response: bool,
     at: Instant,
     until: Instant,
     topics: usize,
     batches: usize,
     /// The count of the connection's `RetryOrder`, with the batches of this request.
     sent_count: u64,
-    /// The answers for its batches on other shards.
-    elsewhere: Option<LocalFuture<Vec<PartitionAnswer>>>,
+    /// The responses for its batches on other shards.
+    elsewhere: Option<LocalFuture<Vec<PartitionResponse>>>,
 }
 
 struct PendingBatch {
@@ -81,9 +81,9 @@ struct PendingBatch {
 
 enum Progress {
     Started(GroupId, Started),
-    Concluding(LocalFuture<PartitionAnswer>),
+    Concluding(LocalFuture<PartitionResponse>),
     Elsewhere,
-    Answered(PartitionAnswer),
+    Done(PartitionResponse),
 }
 
 impl Queue {
@@ -119,7 +119,7 @@ impl Queue {
             version: request.version,
             size_bytes,
             throttle_time_ms: quotas::charge(broker, request, Rate::Produce, size_bytes as usize),
-            is_unanswered: body.acks == 0,
+            needs_no_response: body.acks == 0,
             at: now,
             until: now + super::timeout(body),
             topics: body.topic_data.len(),
@@ -150,14 +150,14 @@ impl Queue {
         }))
     }
 
-    /// Removes the oldest request when all its batches have their answers, and appends its response.
+    /// Removes the oldest request when all its batches have their responses, and appends its response.
     pub(crate) fn poll_oldest(
         &self,
         context: &mut Context<'_>,
         response: &mut BytesMut,
     ) -> Poll<Reply> {
         let all = &mut *self.0.borrow_mut();
-        ready!(all.poll_answers(context));
+        ready!(all.poll_responses(context));
         let reply = all.reply(response);
         if all.requests.is_empty() {
             restart(&mut all.requests);
@@ -209,7 +209,7 @@ impl InFlight {
                 }
                 Checked::For(group, _) => (Some(group), Progress::Elsewhere),
                 Checked::Refused(refused) => {
-                    (None, Progress::Answered(PartitionAnswer::refused(refused, -1)))
+                    (None, Progress::Done(PartitionResponse::refused(refused, -1)))
                 }
                 Checked::Deferred(..) => unreachable!("the checks are complete"),
             };
@@ -244,25 +244,25 @@ impl InFlight {
     }
 
     /// Waits for this shard first, so that the others need not wake it.
-    fn poll_answers(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_responses(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let request = self.requests.front_mut().expect("a request was started");
         for batch in self.batches.range_mut(self.settled..request.batches) {
             ready!(batch.progress.poll(&self.broker, request, &mut self.timer, context));
             self.settled += 1;
         }
         if let Some(elsewhere) = &mut request.elsewhere {
-            let answers = ready!(elsewhere.as_mut().poll(context));
+            let responses = ready!(elsewhere.as_mut().poll(context));
             let batches = self.batches.iter_mut().map(|batch| &mut batch.progress);
             let waiting = batches.filter(|it| matches!(it, Progress::Elsewhere));
-            answers
+            responses
                 .into_iter()
                 .zip(waiting)
-                .for_each(|(answer, it)| *it = Progress::Answered(answer));
+                .for_each(|(response, it)| *it = Progress::Done(response));
             request.elsewhere = None;
         }
         let lacks_leader = |batch: &PendingBatch| match &batch.progress {
-            Progress::Answered(answer) => {
-                awaits_successor(self.broker.cluster(), answer.error, batch.group)
+            Progress::Done(response) => {
+                awaits_successor(self.broker.cluster(), response.error, batch.group)
             }
             _ => false,
         };
@@ -282,17 +282,17 @@ impl InFlight {
         let request = self.requests.pop_front().expect("a request was started");
         self.context.retry_order().responded(request.sent_count, || self.broker.shard().now());
         let topics = self.topics.drain(..request.topics);
-        let mut answers = self.batches.drain(..request.batches).map(|batch| {
-            let Progress::Answered(answer) = batch.progress else {
+        let mut responses = self.batches.drain(..request.batches).map(|batch| {
+            let Progress::Done(reply) = batch.progress else {
                 unreachable!("all batches of the request have their answers")
             };
-            self.broker.stats().count_error(&self.context, ApiKey::Produce, answer.error.code());
-            if answer.error == ErrorCode::NotEnoughReplicas {
+            self.broker.stats().count_error(&self.context, ApiKey::Produce, reply.error.code());
+            if reply.error == ErrorCode::NotEnoughReplicas {
                 self.context.note_refusal();
             }
-            (batch.partition, batch.group, answer)
+            (batch.partition, batch.group, reply)
         });
-        if request.is_unanswered {
+        if request.needs_no_response {
             // Closing makes the client look for the leaders, but also drops the requests that are on
             // their way. So a refusal that spares the node's other partitions must not close.
             let closes = |error| match error {
@@ -300,7 +300,7 @@ impl InFlight {
                 ErrorCode::KafkaStorageError => self.broker.directories().is_full(),
                 _ => true,
             };
-            return match answers.filter(|(.., answer)| closes(answer.error)).count() {
+            return match responses.filter(|(.., reply)| closes(reply.error)).count() {
                 0 => Reply::None,
                 _ => Reply::Close { reason: "a produce with acks=0 failed" },
             };
@@ -309,9 +309,9 @@ impl InFlight {
             CurrentLeaders::new(self.broker.cluster(), self.broker.options(), &self.context);
         let mut writer = ProduceWriter::new(response, request.version, request.topics);
         for (name, id, count) in topics {
-            let partitions = answers.by_ref().take(count).map(|(partition, group, answer)| {
-                let leader = leaders.after(answer.error, group);
-                answer.on_wire(partition, leader)
+            let partitions = responses.by_ref().take(count).map(|(partition, group, reply)| {
+                let leader = leaders.after(reply.error, group);
+                reply.on_wire(partition, leader)
             });
             writer.topic(&name.0, id, partitions);
         }
@@ -358,7 +358,7 @@ impl Progress {
     fn concluding(
         broker: &Broker,
         group: GroupId,
-        started: Result<Started, PartitionAnswer>,
+        started: Result<Started, PartitionResponse>,
         at: Instant,
     ) -> Progress {
         let broker = broker.clone();
@@ -377,8 +377,8 @@ impl Progress {
     ) -> Poll<()> {
         if let Progress::Started(group, started) = self {
             match started.poll_success(broker.stats(), *group, context) {
-                Poll::Ready(Some(answer)) => {
-                    *self = Progress::Answered(answer);
+                Poll::Ready(Some(response)) => {
+                    *self = Progress::Done(response);
                     return Poll::Ready(());
                 }
                 Poll::Ready(None) => {}
@@ -393,7 +393,7 @@ impl Progress {
             other => other,
         };
         if let Progress::Concluding(concluding) = self {
-            *self = Progress::Answered(ready!(concluding.as_mut().poll(context)));
+            *self = Progress::Done(ready!(concluding.as_mut().poll(context)));
         }
         Poll::Ready(())
     }

@@ -1,11 +1,11 @@
-//! Makes requests take turns whose answers may be far larger than they are.
+//! Makes requests take turns whose responses may be far larger than they are.
 //!
-//! Handlers show each thing once, so one answer is bounded by what the node keeps. Here the answers of all connections
-//! of a shard are bounded together: a request waits while their budget is used up, and reserves what its answer can
-//! take at most. The connection counts the answer from then on. Small answers never wait. A handler that itself waits,
+//! Handlers show each thing once, so one response is bounded by what the node keeps. Here the responses of all connections
+//! of a shard are bounded together: a request waits while their budget is used up, and reserves what its response can
+//! take at most. The connection counts the response from then on. Small responses never wait. A handler that itself waits,
 //! as for a coordinator, a disk or the controller, moves its reservation to the node's pool for lingering requests.
 
-use net::{Answer, LocalFuture, Request, RequestKind};
+use net::{LocalFuture, Request, RequestKind, Response};
 
 use crate::shard::Broker;
 
@@ -20,18 +20,21 @@ const PRODUCER_BYTES: usize = 128;
 pub(super) fn reserve(
     broker: Broker,
     request: Request,
-    handle: impl FnOnce(Broker, Request) -> LocalFuture<Answer> + 'static,
-) -> LocalFuture<Answer> {
+    handle: impl FnOnce(Broker, Request) -> LocalFuture<Response> + 'static,
+) -> LocalFuture<Response> {
     let bytes = estimate(&broker, &request);
     if bytes <= SMALL_BYTES {
         return handle(broker, request);
     }
     Box::pin(async move {
-        let mut reserved = broker.network().answers.grant(bytes).await;
+        let mut reserved = broker.network().responses.grant(bytes).await;
         // Once as a message, and once encoded.
         reserved.set(2 * bytes);
-        let answering = handle(broker.clone(), request);
-        broker.network().hold_briefly(broker.shard(), 2 * bytes, || drop(reserved), answering).await
+        let responding = handle(broker.clone(), request);
+        broker
+            .network()
+            .hold_briefly(broker.shard(), 2 * bytes, || drop(reserved), responding)
+            .await
     })
 }
 

@@ -1,4 +1,4 @@
-//! The answers around the produce path: what a producer asks before it sends.
+//! The responses around the produce path: what a producer asks before it sends.
 //!
 //! Built with the crate's message types; these requests are rare. Every topic exists, this broker
 //! leads all its partitions, and a topic's id is a function of its name. A fetch waits as long as
@@ -35,7 +35,7 @@ const NODE: BrokerId = BrokerId(1);
 const HOST: StrBytes = StrBytes::from_static_str("127.0.0.1");
 const CLUSTER: StrBytes = StrBytes::from_static_str("null-broker-null-broke");
 
-/// What is answered at all; versions as the product's registry has them.
+/// What is served at all; versions as the product's registry has them.
 const SERVED: [ApiKey; 9] = [
     ApiKey::Produce,
     ApiKey::Fetch,
@@ -48,7 +48,7 @@ const SERVED: [ApiKey; 9] = [
     ApiKey::DescribeCluster,
 ];
 
-/// Appends the body of the answer to `body`, a request without its header.
+/// Appends the body of the response to `body`, a request without its header.
 pub(crate) fn encode(
     key: ApiKey,
     version: i16,
@@ -65,10 +65,10 @@ pub(crate) fn encode(
         }
         ApiKey::CreateTopics => create_topics(decode(body, version)?, topics).encode(out, version),
         ApiKey::InitProducerId => {
-            let answer = InitProducerIdResponse::default()
+            let response = InitProducerIdResponse::default()
                 .with_producer_id(ProducerId(1))
                 .with_producer_epoch(0);
-            answer.encode(out, version)
+            response.encode(out, version)
         }
         ApiKey::FindCoordinator => {
             find_coordinator(decode(body, version)?, version, port).encode(out, version)
@@ -81,7 +81,7 @@ pub(crate) fn encode(
     done.map_err(invalid)
 }
 
-/// The answer to ApiVersions in a version from the future, in version 0 (KIP-511).
+/// The response to ApiVersions in a version from the future, in version 0 (KIP-511).
 pub(crate) fn unknown_api_versions(correlation_id: i32, out: &mut BytesMut) -> io::Result<()> {
     let mut body = BytesMut::new();
     api_versions(ErrorCode::UnsupportedVersion).encode(&mut body, 0).map_err(invalid)?;
