@@ -13,7 +13,7 @@ const RING_MESSAGES: usize = 64;
 const UNTIL_ASLEEP: Duration = Duration::from_micros(500);
 
 #[derive(Clone, Copy)]
-enum Question {
+enum Scenario {
     ThereAndBackAsleep,
     ThereAndBackBusy,
     Stream,
@@ -30,19 +30,19 @@ enum Message {
 pub fn bench(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("ring_hop");
     group.throughput(Throughput::Elements(1));
-    for (name, question) in [
-        ("there and back, the other asleep", Question::ThereAndBackAsleep),
-        ("there and back, both busy", Question::ThereAndBackBusy),
-        ("one way, in a stream", Question::Stream),
+    for (name, scenario) in [
+        ("there and back, the other asleep", Scenario::ThereAndBackAsleep),
+        ("there and back, both busy", Scenario::ThereAndBackBusy),
+        ("one way, in a stream", Scenario::Stream),
     ] {
         group.bench_function(name, |bencher| {
-            bencher.iter_custom(|times| between_two_shards(question, times));
+            bencher.iter_custom(|times| between_two_shards(scenario, times));
         });
     }
     group.finish();
 }
 
-fn between_two_shards(question: Question, times: u64) -> Duration {
+fn between_two_shards(scenario: Scenario, times: u64) -> Duration {
     let took = Arc::new(Mutex::new(None));
     let slot = Arc::clone(&took);
     let running = launch(Options { shards: Some(2), cpus: None }, move |shard| {
@@ -50,9 +50,9 @@ fn between_two_shards(question: Question, times: u64) -> Duration {
         async move {
             let mesh = shard.common(|| Mesh::<Message>::new(shard.count(), RING_MESSAGES));
             let port = mesh.join(&shard);
-            let busy = matches!(question, Question::ThereAndBackBusy).then(|| keep_busy(&shard));
+            let busy = matches!(scenario, Scenario::ThereAndBackBusy).then(|| keep_busy(&shard));
             if shard.id() == ShardId(0) {
-                let took = ask(&shard, &port, question, times).await;
+                let took = ask(&shard, &port, scenario, times).await;
                 *slot.lock().expect("no panic") = Some(took);
             } else {
                 respond(&port).await;
@@ -85,11 +85,11 @@ async fn respond(port: &Port<Message>) {
     }
 }
 
-async fn ask(shard: &Shard, port: &Port<Message>, question: Question, times: u64) -> Duration {
+async fn ask(shard: &Shard, port: &Port<Message>, scenario: Scenario, times: u64) -> Duration {
     let other = port.sender(ShardId(1));
     let mut took = Duration::ZERO;
-    match question {
-        Question::Stream => {
+    match scenario {
+        Scenario::Stream => {
             let began = shard.now();
             for _ in 0..times {
                 other.send(Message::Ignore).await;
@@ -98,9 +98,9 @@ async fn ask(shard: &Shard, port: &Port<Message>, question: Question, times: u64
             port.recv().await;
             return shard.now() - began;
         }
-        Question::ThereAndBackAsleep | Question::ThereAndBackBusy => {
+        Scenario::ThereAndBackAsleep | Scenario::ThereAndBackBusy => {
             for _ in 0..times {
-                if matches!(question, Question::ThereAndBackAsleep) {
+                if matches!(scenario, Scenario::ThereAndBackAsleep) {
                     shard.sleep(UNTIL_ASLEEP).await;
                 }
                 let began = shard.now();

@@ -36,9 +36,9 @@ use crate::retention;
 
 /// The time in which a member has to respond. It waits for the consent of a majority.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
-/// Between two rounds of questions.
+/// Between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The same while this node waits to replace a member. Each question makes the cluster look at its replicas.
+/// The same while this node waits to replace a member. Each request makes the cluster look at its replicas.
 const REPLACEMENT_PAUSE: Duration = Duration::from_secs(1);
 /// When the log first says why the node waits, and how often it does then.
 const FIRST_REPORT: Duration = Duration::from_secs(5);
@@ -73,7 +73,7 @@ pub(crate) struct Wish {
     pub stands_by: bool,
 }
 
-/// What a node has shown with its question.
+/// What a node has shown with its request.
 #[derive(Clone)]
 pub(crate) struct Shown {
     /// The demands that it says it meets.
@@ -91,7 +91,7 @@ pub(crate) struct Qualities {
     pub retention: Configs,
 }
 
-/// What a new node adds to its question, once a member has demanded it.
+/// What a new node adds to its request, once a member has demanded it.
 #[derive(Default)]
 struct Marks {
     own: Qualities,
@@ -107,8 +107,8 @@ impl Marks {
         self.demanded.extend(demand);
     }
 
-    fn encode(&self, question: &Message, address: &str) -> Bytes {
-        let encoded = demands::marked(&question.encode(), &self.demanded);
+    fn encode(&self, request: &Message, address: &str) -> Bytes {
+        let encoded = demands::marked(&request.encode(), &self.demanded);
         match self.requesting.contains(address) {
             true => retention::marked(&encoded, &self.own.retention),
             false => encoded,
@@ -121,18 +121,18 @@ pub(crate) async fn ask(
     (shard, data): (&Shard, &Dir),
     network: &Network,
     contacts: &Contacts,
-    (mut question, wish, qualities): (Message, Wish, Qualities),
+    (mut request, wish, qualities): (Message, Wish, Qualities),
     waiting: &Reason,
 ) -> Result<Admitted, FormationError> {
-    let own = question.from.node;
+    let own = request.from.node;
     // The first round often comes too early.
     let mut report_at = shard.now() + FIRST_REPORT;
     let (mut taken, mut marks) = (Taken::default(), Marks { own: qualities, ..Marks::default() });
-    question.body = Body::Apply { replaces: wish.replaces, stands_by: wish.stands_by };
+    request.body = Body::Apply { replaces: wish.replaces, stands_by: wish.stands_by };
     loop {
         let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
         for address in &contacts.all() {
-            let encoded = marks.encode(&question, address);
+            let encoded = marks.encode(&request, address);
             let reason = match network.ask(address, encoded, ASK_LIMIT).await {
                 Ok(reply) => match Message::decode(&reply.body).map(|message| message.body) {
                     Ok(Body::Waits { reason }) if reason == retention::REQUEST => {
@@ -146,7 +146,7 @@ pub(crate) async fn ask(
                     // The remaining members are asked too, so that all of them remember it.
                     Ok(Body::Waits { reason }) if reason == duplicates::REASON => {
                         duplicates::note_rejection(data, own).await?;
-                        (question.body, is_duplicate) = (Body::Admit, true);
+                        (request.body, is_duplicate) = (Body::Admit, true);
                         reason
                     }
                     Ok(Body::OtherUuid { .. }) if is_duplicate => continue,

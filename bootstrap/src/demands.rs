@@ -1,7 +1,7 @@
 //! Keeps nodes out of a cluster that demands more security than they have. On shard 0.
 //!
 //! A member tells a new node the reason of a [`Demand`]. If that node meets it, it asks again with the
-//! demand's mark before its question. So no older release ever gets a question that it cannot read.
+//! demand's mark before its request. So no older release ever gets a request that it cannot read.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -108,15 +108,14 @@ pub(crate) async fn raise_if_alone(broker: &Broker) -> Result<(), StartError> {
     Ok(())
 }
 
-pub(crate) fn marked(question: &[u8], met: &[Demand]) -> Bytes {
+pub(crate) fn marked(request: &[u8], met: &[Demand]) -> Bytes {
     let marks = Demand::ALL.into_iter().filter(|demand| met.contains(demand)).map(Demand::mark);
-    marks.flatten().copied().chain(question.iter().copied()).collect()
+    marks.flatten().copied().chain(request.iter().copied()).collect()
 }
 
-/// The demands that the sender of a question meets, and the rest.
-pub(crate) fn unmarked(mut question: &[u8]) -> (Vec<Demand>, &[u8]) {
-    let mut take = |demand: &Demand| {
-        question.strip_prefix(demand.mark()).map(|rest| question = rest).is_some()
-    };
-    (Demand::ALL.into_iter().filter(|demand| take(demand)).collect(), question)
+/// The demands that the sender of a request meets, and the rest.
+pub(crate) fn unmarked(mut request: &[u8]) -> (Vec<Demand>, &[u8]) {
+    let mut take =
+        |demand: &Demand| request.strip_prefix(demand.mark()).map(|rest| request = rest).is_some();
+    (Demand::ALL.into_iter().filter(|demand| take(demand)).collect(), request)
 }

@@ -1,7 +1,7 @@
 //! Why no node of this cluster responds at an address where something does respond. On shard 0.
 //!
 //! An operator who has named the wrong port must not be told to start a node that runs. The driver of the founding
-//! reports each failed question here; other protocols are looked for in the background, and rarely. Only for messages.
+//! reports each failed request here; other protocols are looked for in the background, and rarely. Only for messages.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ impl Faults {
         self.by_address.borrow_mut().remove(address);
     }
 
-    /// A question to the address has failed.
+    /// A request to the address has failed.
     pub(crate) fn note(&self, shard: &Shard, network: &Network, address: &str, error: &AskError) {
         let (handshake, may_be_foreign) = match error {
             AskError::Connect(ConnectError::Refused { reason, .. }) => {

@@ -57,14 +57,14 @@ const CALLER: &str = "a member that knows this node";
 /// For how long a node that has joined, and has no metadata yet, asks again where the members are.
 const REMINDER_LIMIT: Duration = Duration::from_secs(10);
 
-/// Takes the response to a question; none refuses it.
+/// Takes the response to a request; none refuses it.
 type Asker = oneshot::Sender<Option<Bytes>>;
 
 /// What the driver works on.
 pub(crate) enum Input {
     Response(Message),
     /// Of another node.
-    Question(Message, Asker, Shown),
+    Request(Message, Asker, Shown),
     /// A member knows this node's id with another UUID.
     Taken,
     /// A member of a cluster calls this node.
@@ -73,7 +73,7 @@ pub(crate) enum Input {
     StandsAlone(NodeId),
     /// A node is at this address; `None` for this one.
     Heard(String, Option<(NodeId, NodeUuid)>),
-    /// A question to this address has failed.
+    /// A request to this address has failed.
     Failed(String, AskError),
     /// Gossip has responded at this address, and no Raft port.
     Gossips(String),
@@ -95,19 +95,19 @@ pub(crate) enum Input {
 pub(crate) struct Formed {
     pub cluster: Cluster,
     /// With which this node, as a member, asks others whether it still is one.
-    pub question: Message,
+    pub request: Message,
     /// What the cluster has told this node if it has just been admitted.
     pub admitted: Option<Admitted>,
 }
 
 impl Formed {
-    fn new(cluster: Cluster, mut question: Message, admitted: Option<Admitted>) -> Formed {
-        question.from.cluster = Some(cluster.reference());
-        Formed { cluster, question, admitted }
+    fn new(cluster: Cluster, mut request: Message, admitted: Option<Admitted>) -> Formed {
+        request.from.cluster = Some(cluster.reference());
+        Formed { cluster, request, admitted }
     }
 }
 
-/// Takes the questions of other nodes.
+/// Takes the requests of other nodes.
 #[derive(Clone)]
 pub(crate) struct Inbox {
     inputs: channel::Sender<Input>,
@@ -120,9 +120,9 @@ impl replication::Founding for Inbox {
         &self,
         from: &Identity,
         handshake: Handshake,
-        question: Bytes,
+        request: Bytes,
     ) -> LocalFuture<Option<Bytes>> {
-        Box::pin(self.clone().put(from.node, question, handshake))
+        Box::pin(self.clone().put(from.node, request, handshake))
     }
 
     fn called_by_member(&self, from: &Identity) {
@@ -156,12 +156,12 @@ async fn listen(
             Input::Member(node) if caller.is_none() => {
                 (caller, until) = (Some(node), shard.now() + GREETING_LIMIT)
             }
-            Input::Question(message, ..) if is_greeting(&message, own) => {
+            Input::Request(message, ..) if is_greeting(&message, own) => {
                 is_greeted = true;
                 kept.push(Input::Found(CALLER, [address_of(&message)].into()));
             }
             // These get no response: their senders repeat them.
-            Input::Question(..) | Input::Order(..) | Input::Member(_) => {}
+            Input::Request(..) | Input::Order(..) | Input::Member(_) => {}
             // Methods of discovery report each finding only once.
             other => kept.push(other),
         }
@@ -187,15 +187,15 @@ fn address_of(message: &Message) -> String {
 }
 
 impl Inbox {
-    async fn put(self, from: NodeId, question: Bytes, handshake: Handshake) -> Option<Bytes> {
-        let (retention, question) = crate::retention::unmarked(&question)?;
-        let (met, question) = crate::demands::unmarked(question);
+    async fn put(self, from: NodeId, request: Bytes, handshake: Handshake) -> Option<Bytes> {
+        let (retention, request) = crate::retention::unmarked(&request)?;
+        let (met, request) = crate::demands::unmarked(request);
         let shown = Shown { met, handshake, retention };
         // A certificate may be bound to the id in the greeting.
-        let message = Message::decode(question).ok();
+        let message = Message::decode(request).ok();
         let message = message.filter(|it| it.from.node == from)?;
         let (sender, receiver) = rt::oneshot();
-        self.inputs.send_now(Input::Question(message, sender, shown)).ok()?;
+        self.inputs.send_now(Input::Request(message, sender, shown)).ok()?;
         receiver.await.ok()?
     }
 
@@ -257,7 +257,7 @@ pub(crate) async fn stored(data: &Dir) -> Result<Option<Stored>, FormationError>
 /// What waits for the driver.
 pub(crate) type Inputs = channel::Receiver<Input>;
 
-/// Questions that came before the driver runs wait in the second half.
+/// Requests that came before the driver runs wait in the second half.
 pub(crate) fn inbox() -> (Inbox, Inputs) {
     let (sender, receiver) = channel::channel();
     (Inbox { inputs: sender, is_member: Rc::default() }, receiver)
@@ -301,8 +301,8 @@ pub(crate) async fn form(
     let signs = Signs::new(shard.now(), is_new && !founds_alone(&config), pinned);
     let (mut machine, effects) = Founding::start(config, stored)?;
     machine.set_barred(signs.bar_founding(shard.now()));
-    let question = machine.message(own, Body::Admit);
-    let formed = |cluster, admitted| Formed::new(cluster, question.clone(), admitted);
+    let request = machine.message(own, Body::Admit);
+    let formed = |cluster, admitted| Formed::new(cluster, request.clone(), admitted);
     let (decided, decision) = rt::oneshot();
     let driver = Driver {
         node: own,
@@ -332,7 +332,7 @@ pub(crate) async fn form(
             return Ok(formed(cluster, None));
         }
         contacts.add(addresses_of(&cluster));
-        let application = (question.clone(), wish, qualities);
+        let application = (request.clone(), wish, qualities);
         let reminded = admission::ask((shard, data), network, &contacts, application, reason);
         // The members may need this one to decide anything.
         let reminded = shard.timeout(REMINDER_LIMIT, reminded).await.ok().transpose()?;
@@ -343,9 +343,9 @@ pub(crate) async fn form(
         Decision::Join { cluster, .. } => {
             tracing::info!("The cluster {} exists: node {own} joins it", cluster.nodes());
             contacts.add(addresses_of(&cluster));
-            let question = (question.clone(), wish, qualities);
+            let request = (request.clone(), wish, qualities);
             let admitted =
-                admission::ask((shard, data), network, &contacts, question, reason).await?;
+                admission::ask((shard, data), network, &contacts, request, reason).await?;
             Ok(formed(cluster, Some(admitted)))
         }
     }
@@ -531,17 +531,17 @@ impl Driver {
     fn take(&mut self, input: Input, machine: &mut Founding, asker: &mut Option<Asker>) -> Effects {
         self.look_for_signs(&input);
         machine.set_barred(self.signs.bar_founding(self.shard.now()));
-        if let Input::Response(message) | Input::Question(message, ..) = &input {
+        if let Input::Response(message) | Input::Request(message, ..) = &input {
             self.note_address(message);
         }
         match input {
             Input::Response(message) => return machine.receive(message),
-            Input::Question(
+            Input::Request(
                 message @ Message { body: Body::Admit | Body::Apply { .. }, .. },
                 sender,
                 shown,
             ) => self.admit(message, machine, sender, shown),
-            Input::Question(message, sender, _) => {
+            Input::Request(message, sender, _) => {
                 self.places.called(&message.from, self.shard.now());
                 if is_greeting(&message, self.node) {
                     self.note_found();
@@ -611,18 +611,18 @@ impl Driver {
     fn tell_address(&mut self, machine: &Founding) {
         let Some(broker) = &self.broker else { return };
         let image = broker.controller().image();
-        let question = machine.message(self.node, Body::Admit);
-        let Address { host, raft_port, .. } = &question.from.address;
+        let request = machine.message(self.node, Body::Admit);
+        let Address { host, raft_port, .. } = &request.from.address;
         let registered = image.broker(self.node).and_then(|own| own.raft_endpoint());
         let has_moved = registered.is_some_and(|at| (&at.host, at.port) != (host, *raft_port));
         self.until_told = self.until_told.saturating_sub(1);
-        if self.until_told > 0 || !has_moved && admission::is_founder(broker, question.from.uuid) {
+        if self.until_told > 0 || !has_moved && admission::is_founder(broker, request.from.uuid) {
             return;
         }
         self.until_told = TELL_TICKS;
         let is_told = |node| node != self.node && (has_moved || !broker.nodes().is_alive(node));
         for peer in broker.nodes().peers(&image).into_iter().filter(|peer| is_told(peer.node)) {
-            self.ask(peer.address, question.encode());
+            self.ask(peer.address, request.encode());
         }
     }
 
@@ -741,15 +741,15 @@ impl Driver {
         }
     }
 
-    fn ask(&self, address: String, question: Bytes) {
-        self.shard.spawn(self.asking(address, question)).detach();
+    fn ask(&self, address: String, request: Bytes) {
+        self.shard.spawn(self.asking(address, request)).detach();
     }
 
     /// Sends one message; its response, if one comes, is another input.
-    fn asking(&self, address: String, question: Bytes) -> impl Future<Output = ()> + 'static {
+    fn asking(&self, address: String, request: Bytes) -> impl Future<Output = ()> + 'static {
         let (network, inbox) = (self.network.clone(), self.inbox.inputs.clone());
         async move {
-            let response = network.ask(&address, question, ASK_LIMIT).await;
+            let response = network.ask(&address, request, ASK_LIMIT).await;
             let who = match &response {
                 Ok(reply) => Some(Some((reply.peer.node, reply.peer.uuid))),
                 Err(AskError::Myself) => Some(None),

@@ -248,9 +248,9 @@ async fn start_in_steps(
         rt::Either::Left(broker) => broker?,
         rt::Either::Right(never) => match never {},
     };
-    let guard = joined.map(|membership::Joined { inbox, question, guard, .. }| {
+    let guard = joined.map(|membership::Joined { inbox, request, guard, .. }| {
         inbox.serve(broker.clone());
-        shard.spawn(removal::watch(broker.clone(), question, prepared.identity.clone())).detach();
+        shard.spawn(removal::watch(broker.clone(), request, prepared.identity.clone())).detach();
         guard
     });
     if shard.id() == ShardId(0) {

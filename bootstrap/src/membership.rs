@@ -26,8 +26,8 @@ pub(crate) struct Joined {
     pub network: Network,
     /// Of the driver of the founding protocol.
     pub inbox: Inbox,
-    /// See [`formation::Formed::question`].
-    pub question: Message,
+    /// See [`formation::Formed::request`].
+    pub request: Message,
     pub guard: CopyGuard,
 }
 
@@ -81,7 +81,7 @@ pub(crate) async fn join(
     }
     aside::note_joined(data).await?;
     prepared.cluster = Some(formed.cluster);
-    Ok(Some(Joined { network, inbox, question: formed.question, guard }))
+    Ok(Some(Joined { network, inbox, request: formed.request, guard }))
 }
 
 /// Talks to the other nodes until there is a cluster with this one. A member has opened its network already.

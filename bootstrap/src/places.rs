@@ -151,7 +151,7 @@ impl Places {
     /// Gossip has responded at an address, and has named the Raft addresses of the nodes behind it.
     pub(crate) fn gossips(&mut self, address: &str) {
         self.faults.clear(address);
-        // A Raft port that was too slow for the first question has responded to a hello.
+        // A Raft port that was too slow for the first request has responded to a hello.
         if !self.undecided.remove(address) {
             return;
         }

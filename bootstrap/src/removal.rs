@@ -1,7 +1,7 @@
 //! How a member finds out that the cluster has removed it, while it was away or cut off. On shard 0.
 //!
 //! Its replica of `__meta` is no voter any more, so nobody tells it anything: it would wait for ever, or serve
-//! old metadata. The others refuse its other connections, but respond to questions of strangers.
+//! old metadata. The others refuse its other connections, but respond to requests of strangers.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use shards::{Broker, End};
 use crate::aside;
 use crate::identity::Identity;
 
-/// Between two looks, and between two rounds of questions.
+/// Between two looks, and between two rounds of requests.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// For so long a member hears of no leader before it asks.
 const PATIENCE: Duration = Duration::from_secs(3);
 const ASK_LIMIT: Duration = Duration::from_secs(1);
 
-/// Returns when the node is known to be removed. `question` is [`Body::Admit`] in the name of this member.
-pub(crate) async fn watch(broker: Broker, question: Message, identity: Identity) {
+/// Returns when the node is known to be removed. `request` is [`Body::Admit`] in the name of this member.
+pub(crate) async fn watch(broker: Broker, request: Message, identity: Identity) {
     let Some(membership) = broker.nodes().membership().cloned() else { return };
-    let (shard, question) = (broker.shard(), question.encode());
+    let (shard, request) = (broker.shard(), request.encode());
     let mut led_at = shard.now();
     loop {
         shard.sleep(INTERVAL).await;
@@ -41,7 +41,7 @@ pub(crate) async fn watch(broker: Broker, question: Message, identity: Identity)
         }
         let peers = broker.nodes().peers(&image).into_iter();
         for peer in peers.filter(|peer| peer.node != broker.node_id()) {
-            let asked = membership.network.ask(&peer.address, question.clone(), ASK_LIMIT).await;
+            let asked = membership.network.ask(&peer.address, request.clone(), ASK_LIMIT).await;
             let response = asked.ok().and_then(|reply| Message::decode(&reply.body).ok());
             if response.is_some_and(|response| response.body == Body::Removed) {
                 if !lacks_standbys(&broker, &identity) {

@@ -2,12 +2,12 @@
 //!
 //! A node remembers its own values in the file [`FILE`], so a start without them keeps as much as
 //! before. A member admits no node that would keep less than itself: it responds with [`REQUEST`],
-//! and the new node asks again with its values. So no older release gets a question that it cannot
+//! and the new node asks again with its values. So no older release gets a request that it cannot
 //! read. Earlier releases ignore the file.
 //!
 //! ```text
 //! values:   a JSON object with those that differ from the built-in defaults, by Kafka's names
-//! question: MARK, values, a line feed, the usual question
+//! request: MARK, values, a line feed, the usual request
 //! ```
 
 use std::io;
@@ -62,15 +62,15 @@ pub(crate) fn with_remembered(options: &Arc<Options>, remembered: &Configs) -> A
     Arc::new(Options { settings, ..Options::clone(options) })
 }
 
-/// Puts a new node's values before its question.
-pub(crate) fn marked(question: &[u8], values: &Configs) -> Bytes {
+/// Puts a new node's values before its request.
+pub(crate) fn marked(request: &[u8], values: &Configs) -> Bytes {
     let values = serde_json::to_vec(values).expect("a map of strings is JSON");
-    [MARK, &values, b"\n", question].concat().into()
+    [MARK, &values, b"\n", request].concat().into()
 }
 
-/// The values before a question, if it has any, and the rest.
-pub(crate) fn unmarked(question: &[u8]) -> Option<(Option<Configs>, &[u8])> {
-    let Some(marked) = question.strip_prefix(MARK) else { return Some((None, question)) };
+/// The values before a request, if it has any, and the rest.
+pub(crate) fn unmarked(request: &[u8]) -> Option<(Option<Configs>, &[u8])> {
+    let Some(marked) = request.strip_prefix(MARK) else { return Some((None, request)) };
     let end = marked.iter().position(|byte| *byte == b'\n')?;
     Some((Some(serde_json::from_slice(&marked[..end]).ok()?), &marked[end + 1..]))
 }

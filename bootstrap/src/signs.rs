@@ -1,7 +1,7 @@
 //! Signs of a cluster that the founding protocol does not see. They keep an empty node from founding another one.
 //!
 //! A node that has lost its data directory looks like a new one, and so do all founding members if they lose theirs
-//! together. But the other members of their cluster still call them, and refuse their questions. Pure.
+//! together. But the other members of their cluster still call them, and refuse their requests. Pure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -61,7 +61,7 @@ impl Client {
     }
 
     async fn execute(&self, node: NodeId, key: i16, version: i16, body: BytesMut) -> Result<Bytes> {
-        let question = Execute {
+        let request = Execute {
             user: self.identity.user.clone(),
             groups: self.identity.groups.clone(),
             peer: self.context.peer.to_string(),
@@ -69,7 +69,7 @@ impl Client {
             version: version.into(),
             body: body.freeze(),
         };
-        nodes::ask(&self.console, node, question).await
+        nodes::ask(&self.console, node, request).await
     }
 
     /// A request to the schema registry in the name of this caller. Its path and query are percent-encoded.

@@ -18,7 +18,7 @@ pub struct Leadership {
     pub is_leader: bool,
     /// While this replica leads: the index of the first entry of this term. Once that entry is
     /// committed, the machine has received all entries of earlier terms, so it knows the end of its
-    /// log and the high watermark. Before that it must not respond to questions about either.
+    /// log and the high watermark. Before that it must not respond to queries about either.
     pub first_index: Option<Index>,
 }
 

@@ -9,7 +9,7 @@ pub struct Service {
     pub port: u16,
 }
 
-/// The response to a question for a service.
+/// The response to a query for a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Services {
     /// In order; empty if there is no such record.

@@ -162,15 +162,15 @@ fn dns_server(hosts: [String; 3]) -> String {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap().to_string();
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    let mut question = [0; 512];
+    let mut request = [0; 512];
     thread::spawn(move || {
-        while let Ok((_, asker)) = socket.recv_from(&mut question) {
-            let end = 12 + question[12..].iter().position(|byte| *byte == 0).unwrap() + 5;
-            let named = if question[12..].starts_with(b"\x05_raft") { &hosts[..] } else { &[] };
-            let mut response = question[..end].to_vec();
+        while let Ok((_, asker)) = socket.recv_from(&mut request) {
+            let end = 12 + request[12..].iter().position(|byte| *byte == 0).unwrap() + 5;
+            let named = if request[12..].starts_with(b"\x05_raft") { &hosts[..] } else { &[] };
+            let mut response = request[..end].to_vec();
             response[2..12].copy_from_slice(&[0x85, 0x80, 0, 1, 0, named.len() as u8, 0, 0, 0, 0]);
             for host in named {
-                // The name of the question, SRV, IN, the TTL, the length; priority, weight, port, target.
+                // The name of the query, SRV, IN, the TTL, the length; priority, weight, port, target.
                 response.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 1, 0, host.len() as u8 + 8]);
                 response.extend([0, 0, 9093].map(u16::to_be_bytes).concat());
                 for label in host.split('.').chain([""]) {

@@ -19,13 +19,13 @@ pub(crate) fn is_given(matches: &ArgMatches) -> bool {
 }
 
 /// Asks on the terminal, through standard error, because standard output may be a file. Anything but yes is `refusal`.
-pub(crate) fn ask(question: &str, refusal: Failure) -> Result<(), Failure> {
+pub(crate) fn ask(request: &str, refusal: Failure) -> Result<(), Failure> {
     let input = std::io::stdin();
     if !input.is_terminal() {
         return Err(refusal);
     }
     progress::end();
-    let _ = write!(std::io::stderr(), "{} [y/N] ", net::text::lines(question));
+    let _ = write!(std::io::stderr(), "{} [y/N] ", net::text::lines(request));
     let mut answer = String::new();
     let read = input.lock().read_line(&mut answer);
     let agreed = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());

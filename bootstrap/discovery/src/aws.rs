@@ -71,7 +71,7 @@ impl Aws {
         let (mut addresses, mut page) = (BTreeSet::new(), None);
         for _ in 0..PAGES_MAX {
             let request = shard
-                .timeout(SIGNATURE_LIMIT, self.question(&region, signer, page.as_deref()))
+                .timeout(SIGNATURE_LIMIT, self.build_request(&region, signer, page.as_deref()))
                 .await;
             let request =
                 request.unwrap_or_else(|_| Err(no_credentials("no source has responded")))?;
@@ -86,7 +86,7 @@ impl Aws {
         Ok(Found { addresses, without_address: Vec::new() })
     }
 
-    async fn question(
+    async fn build_request(
         &self,
         region: &str,
         signer: &dyn AwsSigner,
@@ -139,8 +139,8 @@ async fn region(shard: &Shard, client: &Client, server: &str) -> io::Result<Stri
     let token = client.send(shard, token).await.and_then(|response| response.success());
     let token = String::from_utf8_lossy(&token.map_err(explained)?).into_owned();
     let url = format!("{server}/latest/meta-data/placement/region");
-    let question = request("GET", &url, &[("x-aws-ec2-metadata-token", token.trim())])?;
-    let response = client.send(shard, question).await.and_then(|response| response.success());
+    let query = request("GET", &url, &[("x-aws-ec2-metadata-token", token.trim())])?;
+    let response = client.send(shard, query).await.and_then(|response| response.success());
     Ok(String::from_utf8_lossy(&response.map_err(explained)?).trim().to_owned())
 }
 

@@ -246,7 +246,7 @@ impl Founding {
     pub fn receive(&mut self, message: Message) -> Effects {
         let mut out = Effects::default();
         let Message { from, to, body } = message;
-        let (me, question) = (self.config.node, body.is_question());
+        let (me, request) = (self.config.node, body.is_request());
         if from.uuid == self.config.uuid {
             // A hello of this very node, to an address that leads back.
             self.report(Trouble::OtherAddress { asked: to, responder: me }, &mut out);
@@ -267,7 +267,7 @@ impl Founding {
                 false => Some(Body::Here { asked: to }),
             }
         };
-        out.reply = response.filter(|_| question).map(|body| self.message(from.node, body));
+        out.reply = response.filter(|_| request).map(|body| self.message(from.node, body));
         self.advance(&mut out);
         out
     }

@@ -1,7 +1,7 @@
 //! The messages between nodes before a cluster exists. Plain values.
 //!
-//! Each message describes its sender, so that no message depends on an earlier one. Questions
-//! ([`Body::is_question`]) get their responses on their own connection.
+//! Each message describes its sender, so that no message depends on an earlier one. Requests
+//! ([`Body::is_request`]) get their responses on their own connection.
 
 use std::collections::BTreeMap;
 
@@ -39,15 +39,15 @@ pub struct Sender {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Body {
-    /// Question: which node is at this address? Sent to every peer twice a second.
+    /// Request: which node is at this address? Sent to every peer twice a second.
     Hello,
-    /// Response without further information. `asked` is the node for which the question was meant.
+    /// Response without further information. `asked` is the node for which the request was meant.
     Here { asked: NodeId },
-    /// Question: will you vote in this ballot? Only the votes of `electorate` count.
+    /// Request: will you vote in this ballot? Only the votes of `electorate` count.
     Prepare { ballot: Ballot, electorate: BTreeMap<NodeId, Uuid> },
     /// Response: this node will not vote in lower ballots. `accepted` is its last vote for a cluster.
     Promise { ballot: Ballot, accepted: Option<(Ballot, Cluster)> },
-    /// Question: do you vote for this cluster?
+    /// Request: do you vote for this cluster?
     Accept { ballot: Ballot, cluster: Cluster },
     /// Response: yes.
     Accepted { ballot: Ballot },
@@ -57,16 +57,16 @@ pub enum Body {
     Founded { cluster: Cluster, founder: bool },
     /// Response: this node id is known with another UUID.
     OtherUuid { node: NodeId, known: Uuid },
-    /// Question to a member: may I join? The metadata decide, so [`crate::Founding`] does not respond to it.
+    /// Request to a member: may I join? The metadata decide, so [`crate::Founding`] does not respond to it.
     Admit,
     /// Response: the cluster knows the asker with this replica of `__meta`, and has these members.
     Admitted { replica: ReplicaId, members: Vec<Peer> },
     /// Response: the asker was a member, and the cluster has removed it.
     Removed,
-    /// Question of a member to a node that waits for an operator: will you join this cluster? It responds with
+    /// Request of a member to a node that waits for an operator: will you join this cluster? It responds with
     /// [`Body::Admit`] if it will.
     Invite { cluster: Cluster },
-    /// Question: as [`Body::Admit`], with wishes that count from format level 2 on. With `stands_by`, the asker wants no replica and no vote.
+    /// Request: as [`Body::Admit`], with wishes that count from format level 2 on. With `stands_by`, the asker wants no replica and no vote.
     Apply { replaces: Replaces, stands_by: bool },
     /// Response: the asker cannot take the place of the member with its id yet, for this reason.
     Waits { reason: String },
@@ -82,7 +82,7 @@ pub enum Replaces {
 }
 
 impl Body {
-    pub(crate) fn is_question(&self) -> bool {
+    pub(crate) fn is_request(&self) -> bool {
         use Body::{Accept, Admit, Apply, Hello, Invite, Prepare};
         matches!(
             self,

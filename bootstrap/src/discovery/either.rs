@@ -23,7 +23,7 @@ use crate::places::Places;
 /// A firewall may drop TCP to a gossip port, and gossip must not wait long for that. A Raft port that is slower still
 /// responds to the hellos of the founding.
 const ASK_LIMIT: Duration = Duration::from_millis(500);
-/// Between two questions of a member to an address at which nothing has responded.
+/// Between two requests of a member to an address at which nothing has responded.
 const MEMBER_PAUSE: Duration = Duration::from_secs(5);
 
 /// Addresses whose protocol is not known yet.
@@ -77,7 +77,7 @@ impl Undecided {
     }
 }
 
-/// The addresses at which no Raft port responds. A node refuses an empty question, and nothing else happens there.
+/// The addresses at which no Raft port responds. A node refuses an empty request, and nothing else happens there.
 async fn without_raft(network: &Network, addresses: Vec<String>) -> Vec<String> {
     let ask = |address: String| async move {
         let response = network.ask(&address, Bytes::new(), ASK_LIMIT).await;

@@ -138,5 +138,5 @@ fn expected(founds: bool, count: u16) -> Founders {
     }
 }
 
-/// Between two questions while nodes are missing.
+/// Between two requests while nodes are missing.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

@@ -14,7 +14,7 @@ use crate::places::{Places, Search};
 
 /// Providers limit how often they are asked.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Between two questions of a member.
+/// Between two requests of a member.
 const MEMBER_PAUSE: Duration = Duration::from_secs(60);
 /// The method's name in messages for nodes that exist and have no address yet.
 const WITHOUT_ADDRESS: &str = "nodes without an address";

@@ -10,7 +10,7 @@ use rt::Instant;
 
 /// What is waited for beyond the TTL.
 const MARGIN: Duration = Duration::from_secs(10);
-/// However short the TTL is, a response stands for so long: a few lost questions do not restart the wait.
+/// However short the TTL is, a response stands for so long: a few lost queries do not restart the wait.
 const VALIDITY_MIN: Duration = Duration::from_secs(5);
 
 /// A series of equal responses.

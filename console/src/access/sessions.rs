@@ -14,7 +14,7 @@ use shards::Broker;
 
 use super::{Identity, Visitor};
 use crate::error::{Error, Result};
-use crate::nodes::{self, Kind, Question};
+use crate::nodes::{self, Kind, NodeRequest};
 use crate::Console;
 
 const LIFETIME: Duration = Duration::from_secs(12 * 3600);
@@ -70,7 +70,7 @@ pub(crate) struct AboutSession {
     ends: bool,
 }
 
-impl Question for AboutSession {
+impl NodeRequest for AboutSession {
     const KIND: Kind = Kind::Session;
     type Response = Identity;
 

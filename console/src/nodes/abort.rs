@@ -1,13 +1,13 @@
 //! Has the coordinator of a transaction abort it.
 //!
 //! The asking node has checked the ACLs. The coordinator compares the start and decides in one
-//! step, so a late question hits no later transaction, and a refused one fences nobody.
+//! step, so a late request hits no later transaction, and a refused one fences nobody.
 
 use std::time::Duration;
 
 use net::ErrorCode;
 
-use super::{Kind, Question};
+use super::{Kind, NodeRequest};
 use crate::error::{Error, Result};
 use crate::Console;
 
@@ -20,7 +20,7 @@ pub(crate) struct Abort {
     pub started_ms: Option<i64>,
 }
 
-impl Question for Abort {
+impl NodeRequest for Abort {
     const KIND: Kind = Kind::Abort;
     const PATIENCE: Duration = Duration::from_secs(10);
     type Response = ();

@@ -18,7 +18,7 @@ use rt::Instant;
 use shards::metadata::access::Access;
 use shards::Broker;
 
-use super::{Kind, Question};
+use super::{Kind, NodeRequest};
 use crate::error::{Error, Result};
 use crate::Console;
 
@@ -45,7 +45,7 @@ pub(crate) struct Execute {
     pub groups: Vec<String>,
 }
 
-impl Question for Execute {
+impl NodeRequest for Execute {
     const KIND: Kind = Kind::Kafka;
     const PATIENCE: Duration = Duration::from_secs(15);
     type Response = Bytes;

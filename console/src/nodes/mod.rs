@@ -46,7 +46,7 @@ pub(crate) enum Kind {
     Abort = 7,
 }
 
-pub(crate) trait Question: Message + Default {
+pub(crate) trait NodeRequest: Message + Default {
     const KIND: Kind;
     const PATIENCE: Duration = Duration::from_secs(3);
     type Response: Message + Default;
@@ -69,19 +69,19 @@ pub(crate) fn leader(broker: &Broker, group: GroupId) -> Option<NodeId> {
 }
 
 /// Asks a node, which may be this one.
-pub(crate) async fn ask<Q: Question>(
+pub(crate) async fn ask<Q: NodeRequest>(
     console: &Console,
     node: NodeId,
-    question: Q,
+    request: Q,
 ) -> Result<Q::Response> {
     if node == console.broker.node_id() {
-        return Box::pin(question.respond(console)).await;
+        return Box::pin(request.respond(console)).await;
     }
     if !is_public(Q::KIND as u8) && console.broker.options().security.is_distrusted() {
         return Err(unprotected());
     }
-    let body = Tagged::new(Q::KIND as u8, &question);
-    let response = call(console, node, body, question.is_bulky(), Q::PATIENCE).await?;
+    let body = Tagged::new(Q::KIND as u8, &request);
+    let response = call(console, node, body, request.is_bulky(), Q::PATIENCE).await?;
     let decoded = match response.tag() {
         Some(0) => response.message().map(Ok),
         _ => response.message().map(Err),
@@ -90,12 +90,12 @@ pub(crate) async fn ask<Q: Question>(
 }
 
 /// Asks all nodes at once.
-pub(crate) async fn ask_all<Q: Question + Clone>(
+pub(crate) async fn ask_all<Q: NodeRequest + Clone>(
     console: &Console,
-    question: Q,
+    request: Q,
 ) -> Vec<(NodeId, Result<Q::Response>)> {
     let image = console.broker.image();
-    let one = async |node| (node, ask(console, node, question.clone()).await);
+    let one = async |node| (node, ask(console, node, request.clone()).await);
     rt::join_all(image.brokers().map(|it| one(it.id)).collect::<Vec<_>>()).await
 }
 
@@ -150,20 +150,20 @@ fn unprotected() -> Error {
 }
 
 /// Responds to a node that has proved less than clients must.
-pub(crate) async fn respond_to_distrusted(console: Console, question: Tagged) -> Option<Tagged> {
-    match is_public(question.tag()?) {
-        true => respond(console, question).await,
+pub(crate) async fn respond_to_distrusted(console: Console, request: Tagged) -> Option<Tagged> {
+    match is_public(request.tag()?) {
+        true => respond(console, request).await,
         false => Some(Tagged::new(1, &unprotected())),
     }
 }
 
-/// Responds to another node. None refuses the question.
-pub(crate) async fn respond(console: Console, question: Tagged) -> Option<Tagged> {
-    let kind = question.tag()?;
+/// Responds to another node. None refuses the request.
+pub(crate) async fn respond(console: Console, request: Tagged) -> Option<Tagged> {
+    let kind = request.tag()?;
     macro_rules! one_of {
-        ($($question:ty),*) => {$(
-            if kind == <$question>::KIND as u8 {
-                return respond_as::<$question>(&console, question).await;
+        ($($request:ty),*) => {$(
+            if kind == <$request>::KIND as u8 {
+                return respond_as::<$request>(&console, request).await;
             }
         )*};
     }
@@ -179,8 +179,8 @@ pub(crate) async fn respond(console: Console, question: Tagged) -> Option<Tagged
     None
 }
 
-async fn respond_as<Q: Question>(console: &Console, question: Tagged) -> Option<Tagged> {
-    let response = question.message::<Q>()?.respond(console).await;
+async fn respond_as<Q: NodeRequest>(console: &Console, request: Tagged) -> Option<Tagged> {
+    let response = request.message::<Q>()?.respond(console).await;
     Some(response.map_or_else(|error| Tagged::new(1, &error), |response| Tagged::new(0, &response)))
 }
 

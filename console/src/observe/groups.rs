@@ -18,14 +18,14 @@ use shards::Broker;
 use super::positions::{self, Asked, PAGE_PATIENCE};
 use super::uncommitted::{unread, Uncommitted};
 use crate::error::Result;
-use crate::nodes::{Kind, Question};
+use crate::nodes::{Kind, NodeRequest};
 use crate::Console;
 
 /// A round takes processor time from clients, so the pause after it grows with the offsets.
 const PAUSE_PER_OFFSET: Duration = Duration::from_millis(10);
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How long a question waits for the round that it has started.
+/// How long a request waits for the round that it has started.
 const FRESH_ROUND_WAIT: Duration = Duration::from_secs(1);
 /// At least half an hour.
 const POINTS_MAX: usize = 180;
@@ -118,14 +118,14 @@ pub(crate) fn total(parts: impl Iterator<Item = Lag>) -> Lag {
 
 impl Lags {
     /// Keeps the rounds frequent, and starts one if the lags are stale.
-    fn note_question(&self) {
+    fn note_request(&self) {
         self.is_asked.set(true);
         self.asked.notify_all();
     }
 
     /// The same, and waits a little for that round.
     async fn ask(&self, shard: &Shard) {
-        self.note_question();
+        self.note_request();
         if self.is_stale.get() {
             let _ = shard.timeout(FRESH_ROUND_WAIT, self.measured.notified()).await;
         }
@@ -308,7 +308,7 @@ async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> 
     all
 }
 
-/// The question about a committed offset.
+/// The request about a committed offset.
 pub(crate) fn about(image: &Image, topic: &str, partition: i32, offset: i64) -> Option<Asked> {
     let group = image.topic(topic)?.partition(partition)?.group;
     Some(Asked::at(group, offset))
@@ -333,12 +333,12 @@ pub(crate) struct Details {
     pub assignor: Option<String>,
 }
 
-impl Question for AboutGroup {
+impl NodeRequest for AboutGroup {
     const KIND: Kind = Kind::Group;
     type Response = Details;
 
     async fn respond(self, console: &Console) -> Result<Details> {
-        console.observed.lags.note_question();
+        console.observed.lags.note_request();
         let (broker, id) = (&console.broker, self.id.clone());
         let home = home_of(&broker.image(), OFFSETS_TOPIC, &id);
         let (group, partition) = home.ok_or(ErrorCode::NotCoordinator)?;
@@ -379,11 +379,11 @@ mod tests {
                 shard.now().saturating_since(began).as_secs()
             };
             assert_eq!([seconds(1).await, seconds(900).await], [10, 45]);
-            let question = async {
+            let request = async {
                 shard.sleep(Duration::from_secs(23)).await;
                 lags.ask(&shard).await;
             };
-            let first = rt::either(question, seconds(900)).await;
+            let first = rt::either(request, seconds(900)).await;
             assert!(matches!(first, rt::Either::Right(23)), "a question waits for a new round");
             assert_eq!([seconds(900).await, seconds(900).await], [10, 45]);
         });

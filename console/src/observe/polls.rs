@@ -1,6 +1,6 @@
 //! Polls the ends of partitions for all waiting consumers of a node together. On shard 0.
 //!
-//! Each leader gets one question per interval, however many consumers wait, so they cannot use up
+//! Each leader gets one request per interval, however many consumers wait, so they cannot use up
 //! the calls between two nodes. A leader that does not respond delays only its own consumers.
 
 use std::cell::{OnceCell, RefCell};

@@ -9,13 +9,13 @@ use shards::shard::positions::{self, Positions};
 pub(crate) use shards::shard::positions::{AboutOffsets, Asked, Position};
 
 use crate::error::{Error, Result};
-use crate::nodes::{self, Kind, Question};
+use crate::nodes::{self, Kind, NodeRequest};
 use crate::Console;
 
 /// How long a page waits for ages that need the bucket, or many reads.
 pub(crate) const PAGE_PATIENCE: Duration = Duration::from_millis(500);
 
-/// The responses in the order of the questions, and why some are missing.
+/// The responses in the order of the requests, and why some are missing.
 pub(crate) type Found = (Vec<Option<Position>>, Vec<Error>);
 
 pub(crate) async fn at_leaders(console: &Console, asked: &[Asked]) -> Found {
@@ -36,11 +36,11 @@ pub(crate) async fn at(
     asked: &[Asked],
     node_of: impl Fn(GroupId) -> Option<NodeId>,
 ) -> Found {
-    let ask = async |node, question| nodes::ask(console, node, question).await;
+    let ask = async |node, request| nodes::ask(console, node, request).await;
     positions::gather(console.shard(), asked, node_of, ask).await
 }
 
-impl Question for AboutOffsets {
+impl NodeRequest for AboutOffsets {
     const KIND: Kind = Kind::Offsets;
     type Response = Positions;
 

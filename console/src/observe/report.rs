@@ -9,7 +9,7 @@ use super::groups::{self, Summary};
 use super::replicas::{self, Held, TopicFigures, HELD_MIN};
 use super::traffic::Point;
 use crate::error::Result;
-use crate::nodes::{Kind, Question};
+use crate::nodes::{Kind, NodeRequest};
 use crate::Console;
 
 /// Clients have used this share of a limit, as in the alert ChronikLimitNear.
@@ -73,7 +73,7 @@ pub(crate) struct AboutNode {
     pub with_transactions: bool,
 }
 
-impl Question for AboutNode {
+impl NodeRequest for AboutNode {
     const KIND: Kind = Kind::Node;
     type Response = Report;
 

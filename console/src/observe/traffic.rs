@@ -14,7 +14,7 @@ use shards::Broker;
 
 use super::{rate, rounded};
 use crate::error::Result;
-use crate::nodes::{self, Kind, Question};
+use crate::nodes::{self, Kind, NodeRequest};
 use crate::Console;
 
 pub(crate) const INTERVAL_MS: i64 = 3000;
@@ -188,7 +188,7 @@ pub(crate) struct Points {
     points: Vec<Point>,
 }
 
-impl Question for AboutTraffic {
+impl NodeRequest for AboutTraffic {
     const KIND: Kind = Kind::Traffic;
     type Response = Points;
 

@@ -189,7 +189,7 @@ async fn count<C: Cluster>(logs: &Logs<'_, '_, C>, topic: &str) -> Option<Deleti
     Some(Deletion { records: records.fold(0, u64::saturating_add), certainty })
 }
 
-/// The offsets and sizes of several topics. The first question asks about all that have the same.
+/// The offsets and sizes of several topics. The first request asks about all that have the same.
 struct Logs<'c, 'a, C> {
     cluster: &'c C,
     topics: BTreeMap<&'a str, Stricter<'a>>,

@@ -7,7 +7,7 @@ use rt::{thread_channel, ObjectError, ObjectRequest};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
-/// Files of the local backend and DNS questions block this number of further threads at most.
+/// Files of the local backend and DNS queries block this number of further threads at most.
 const BLOCKING_THREADS_MAX: usize = 16;
 
 pub(crate) struct Threads(Option<Runtime>);

@@ -9,14 +9,14 @@ use shards::Broker;
 
 use crate::control::coordinator::{self, Copy, Outcome};
 use crate::control::orders;
-use crate::copy::report::{self, Question, Report};
+use crate::copy::report::{self, Report, Request};
 use crate::http::{Order, Refusal};
 use crate::source;
 
 /// An operator's request, for the controller. The response has the body of the HTTP response.
 pub(crate) const ORDER: Rpc<Order, Result<String, Refusal>> = Rpc::json(RpcId::LinkChange);
 /// How far the partitions of a link are. It also closes those that are promoted.
-pub(crate) const REPORT: Rpc<Question, Vec<Report>> = Rpc::json(RpcId::LinkReport);
+pub(crate) const REPORT: Rpc<Request, Vec<Report>> = Rpc::json(RpcId::LinkReport);
 /// To the coordinator of the groups.
 pub(crate) const OFFSETS: LeaderRpc<Vec<Copy>, Vec<Outcome>> = Rpc::json(RpcId::LinkOffsets);
 /// The request has the name of a link and the id of its source. The response says why the node cannot reach it, if so.

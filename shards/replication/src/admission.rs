@@ -137,17 +137,17 @@ mod tests {
         let (fresh, member) = (identity(1, 1, None), identity(1, 1, Some(7)));
         for own in [&fresh, &member] {
             for cluster in [None, Some(7)] {
-                let question = hello(Purpose::Founding, identity(3, 3, cluster));
-                assert_eq!(check_hello(&question, own, None, false, 1), Ok(VERSION_MAX));
+                let request = hello(Purpose::Founding, identity(3, 3, cluster));
+                assert_eq!(check_hello(&request, own, None, false, 1), Ok(VERSION_MAX));
             }
         }
         let stranger = hello(Purpose::Founding, identity(3, 3, Some(8)));
         assert_eq!(check_hello(&stranger, &member, None, false, 1), Err(Refusal::Cluster));
         let wiped = Peer { node: NodeId(3), uuid: Some(NodeUuid([9; 16])), address: String::new() };
-        let question = hello(Purpose::Founding, identity(3, 3, None));
-        assert_eq!(check_hello(&question, &member, Some(&wiped), true, 1), Err(Refusal::Uuid));
+        let request = hello(Purpose::Founding, identity(3, 3, None));
+        assert_eq!(check_hello(&request, &member, Some(&wiped), true, 1), Err(Refusal::Uuid));
         // It was removed, and another node has its id now.
-        let question = hello(Purpose::Founding, identity(3, 3, Some(7)));
-        assert_eq!(check_hello(&question, &member, Some(&wiped), true, 1), Ok(VERSION_MAX));
+        let request = hello(Purpose::Founding, identity(3, 3, Some(7)));
+        assert_eq!(check_hello(&request, &member, Some(&wiped), true, 1), Ok(VERSION_MAX));
     }
 }

@@ -61,11 +61,11 @@ impl Network {
     pub async fn ask(
         &self,
         address: &str,
-        question: Bytes,
+        request: Bytes,
         patience: Duration,
     ) -> Result<Reply, AskError> {
-        assert!(question.len() <= FOUNDING_MAX_BYTES, "a request of {} bytes", question.len());
-        let asking = self.exchange(address, question, patience);
+        assert!(request.len() <= FOUNDING_MAX_BYTES, "a request of {} bytes", request.len());
+        let asking = self.exchange(address, request, patience);
         let asked = self.inner.shard.timeout(patience, asking).await;
         asked.unwrap_or(Err(AskError::Timeout(patience)))
     }
@@ -73,7 +73,7 @@ impl Network {
     async fn exchange(
         &self,
         address: &str,
-        question: Bytes,
+        query: Bytes,
         patience: Duration,
     ) -> Result<Reply, AskError> {
         let net = &self.inner;
@@ -90,7 +90,7 @@ impl Network {
         add(&net.stats.connected, 1);
         let patience_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
         let mut batch = Batch::default();
-        let request = Request { id: 1, patience_ms, kind: 0, body: question };
+        let request = Request { id: 1, patience_ms, kind: 0, body: query };
         batch.push(Kind::Request, &request.encode());
         net.stats.sent(Purpose::Founding, batch.frames(), batch.bytes());
         let lost = |ended: Ended| AskError::Lost(ended.to_string());

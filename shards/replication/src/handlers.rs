@@ -16,7 +16,7 @@ use crate::ids::Identity;
 /// A future that stays on its shard.
 pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// What the connection on which a question has arrived says about its sender.
+/// What the connection on which a request has arrived says about its sender.
 #[derive(Clone, Copy, Debug)]
 pub struct Handshake {
     /// It has shown the certificate of a node.
@@ -25,14 +25,14 @@ pub struct Handshake {
     pub format_level_max: u16,
 }
 
-/// Responds to questions of nodes that may not belong to a cluster yet.
+/// Responds to requests of nodes that may not belong to a cluster yet.
 pub trait Founding {
     /// Called on shard 0. `None` refuses the request.
     fn respond(
         &self,
         from: &Identity,
         handshake: Handshake,
-        question: Bytes,
+        request: Bytes,
     ) -> LocalFuture<Option<Bytes>>;
 
     /// A member of a cluster calls this node, which belongs to none: so that cluster knows this address.

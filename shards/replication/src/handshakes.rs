@@ -154,7 +154,7 @@ impl Inner {
         let (here, shards) = (self.shard.id(), self.shard.count());
         let (own, other) = (self.identity(), &hello.identity);
         let is_member = other.cluster.is_some() && other.cluster_name == own.cluster_name;
-        // A question may be an invitation, unless it is refused unread. Other connections are for a node that belonged
+        // A request may be an invitation, unless it is refused unread. Other connections are for a node that belonged
         // to their cluster.
         let may_invite = hello.purpose == Purpose::Founding && hello.version_max >= VERSION_MIN;
         if is_member && own.cluster.is_none() && !may_invite {

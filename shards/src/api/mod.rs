@@ -33,7 +33,7 @@ pub mod transactions;
 
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
 pub(crate) use authorization::respond;
-pub use authorization::{explain, Explanation, Question};
+pub use authorization::{explain, ExplainRequest, Explanation};
 pub use authorization::{visible_topics, Caller};
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use net::{HttpRequest, HttpResponse};
 use serde::{Deserialize, Serialize};
 
 use super::{document, parameters};
-use crate::api::{self, Question};
+use crate::api::{self, ExplainRequest};
 use crate::cluster::profiles;
 use crate::shard::Broker;
 
@@ -158,8 +158,8 @@ pub(super) fn explain(broker: &Broker, request: &HttpRequest) -> HttpResult {
     let asked = Asked::of(request, &keys)?;
     let [user, operation, resource_type, resource_name, host, groups] =
         keys.map(|key| asked.all(key).next().unwrap_or_default());
-    let question = Question { user, operation, resource_type, resource_name, host, groups };
-    api::explain(broker, &question).map(document).map_err(mistake)
+    let query = ExplainRequest { user, operation, resource_type, resource_name, host, groups };
+    api::explain(broker, &query).map(document).map_err(mistake)
 }
 
 fn members(image: &Image) -> BTreeMap<String, Vec<String>> {

@@ -127,7 +127,7 @@ impl Partition {
         self.waiters.wait_for_stable(offset, self.last_stable_offset(), self.deleted)
     }
 
-    /// `None` if the producer may write to its transaction without a question to the coordinator.
+    /// `None` if the producer may write to its transaction without a request to the coordinator.
     pub(crate) fn ticket(&self, producer: Producer) -> Result<Option<Ticket>, AppendError> {
         let (term, status) = (self.check_open()?, self.producers.status(producer.id));
         if let Some(link) = &self.config.link {

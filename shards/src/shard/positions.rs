@@ -19,7 +19,7 @@ use super::{Broker, META_SHARD};
 
 pub(crate) const POSITIONS: Rpc<AboutOffsets, Positions> = Rpc::protobuf(RpcId::Positions);
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Offsets in one question, so that encoding it is a short step.
+/// Offsets in one request, so that encoding it is a short step.
 const ASKED_MAX: usize = 500;
 /// The pause before deferred ages are asked for again. It doubles, so that one load from the bucket
 /// ends soon, and many reads leave the disks to consumers.
@@ -131,8 +131,8 @@ pub async fn gather<E>(
     let found = RefCell::new(vec![None; asked.len()]);
     let ask = async |(node, slots): (NodeId, Vec<usize>)| {
         for some in slots.chunks(ASKED_MAX) {
-            let question = AboutOffsets { asked: some.iter().map(|slot| asked[*slot]).collect() };
-            for (slot, it) in some.iter().zip(ask_node(node, question).await?.positions) {
+            let request = AboutOffsets { asked: some.iter().map(|slot| asked[*slot]).collect() };
+            for (slot, it) in some.iter().zip(ask_node(node, request).await?.positions) {
                 found.borrow_mut()[*slot] = it.exists.then_some(it);
             }
         }

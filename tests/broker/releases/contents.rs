@@ -171,7 +171,7 @@ fn partition(nodes: &Nodes, topic: &str, number: i32) -> Vec<String> {
 
 pub fn offset_at(nodes: &Nodes, topic: &str, number: i32, timestamp: i64) -> i64 {
     let request = requests::list_offsets(topic, &[number], timestamp);
-    // Only the question for the first local offset needs version 8.
+    // Only the request for the first local offset needs version 8.
     let version = if timestamp < -3 { 8 } else { 7 };
     let response = nodes.ask(version, &request, |it| it.topics[0].partitions[0].error_code);
     response.topics[0].partitions[0].offset

@@ -202,7 +202,7 @@ fn a_peer_before_the_last_two_releases_is_refused_at_any_level() {
     cluster.create_topic("afterwards", 1);
 }
 
-/// A member looks for a replaced node only with questions, which are refused unread.
+/// A member looks for a replaced node only with requests, which are refused unread.
 #[test]
 fn a_refused_member_keeps_an_empty_node_from_bootstrapping() {
     let port = crate::cluster::growing::reserve_pair();
@@ -215,7 +215,7 @@ fn a_refused_member_keeps_an_empty_node_from_bootstrapping() {
     ];
     let mut node = Broker::begin_in(&std::env::temp_dir(), &flags);
     eventually("it is refused", || {
-        Mock::greet((1, port + 1), QUESTIONS, 11, [[3; 16], [7; 16]]).err() == Some(Some(1))
+        Mock::greet((1, port + 1), REQUESTS, 11, [[3; 16], [7; 16]]).err() == Some(Some(1))
     });
     node.wait_for_line("or stop all nodes");
     node.wait_for_line("node 3 belongs to a cluster that knows this node");
@@ -223,7 +223,7 @@ fn a_refused_member_keeps_an_empty_node_from_bootstrapping() {
 }
 
 /// The purposes of a connection.
-const QUESTIONS: u16 = 1;
+const REQUESTS: u16 = 1;
 const CALL: u16 = 4;
 
 /// Node 3 with another release, which opens a connection for calls.

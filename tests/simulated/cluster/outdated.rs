@@ -39,7 +39,7 @@ fn a_leader_that_asks_no_witness_is_caught() {
     assert!(codes.contains(&(3, 0)), "{codes:?}");
 }
 
-/// The error code for each question.
+/// The error code for each request.
 fn codes_of_replaced_leader(
     hears_of_successor: bool,
     mutation: Option<Mutation>,
@@ -60,17 +60,17 @@ fn codes_of_replaced_leader(
     });
     let responses = Rc::new(RefCell::new(Vec::new()));
     let mut asked = Vec::new();
-    for question in 0..4 {
+    for request in 0..4 {
         let responses = responses.clone();
         asked.push(cluster.begin_client(move |client| async move {
-            let code = match question {
+            let code = match request {
                 0 => client.offset_at(OLD, 0, LATER).await.0,
                 1 => client.offset_at(OLD, 0, LARGEST_TIMESTAMP).await.0,
                 // Such a client knows no leader epochs.
                 2 => client.fetch(OLD, "spread", 0, 4, 8).await.code,
                 _ => client.offset_at(OLD, 0, -1).await.0,
             };
-            responses.borrow_mut().push((question, code));
+            responses.borrow_mut().push((request, code));
         }));
     }
     cluster.world.run_for(Duration::from_millis(100));

@@ -57,13 +57,13 @@ fn usage(message: impl Into<String>) -> Failure {
 }
 
 /// Shows what is at stake and asks, unless `--yes` is given.
-fn ask(matches: &ArgMatches, stake: &str, question: &str) -> Result<(), Failure> {
+fn ask(matches: &ArgMatches, stake: &str, request: &str) -> Result<(), Failure> {
     if confirm::is_given(matches) {
         return Ok(());
     }
     note(stake.trim_end());
     let refusal = Failure::new(Exit::Failed, "nothing was changed, because it was not confirmed");
-    confirm::ask(question, refusal.hint("`--yes` makes the change without asking"))
+    confirm::ask(request, refusal.hint("`--yes` makes the change without asking"))
 }
 
 /// Prints a result in the format that was asked for.

@@ -102,10 +102,10 @@ pub(crate) async fn explain(call: Call) -> Result<Reply> {
     let [user, operation, resource_type, resource_name, host, groups] =
         ["user", "operation", "resource_type", "resource_name", "host", "groups"]
             .map(|key| call.query.text(key).unwrap_or_default());
-    let question =
-        shards::api::Question { user, operation, resource_type, resource_name, host, groups };
+    let request =
+        shards::api::ExplainRequest { user, operation, resource_type, resource_name, host, groups };
     let explanation =
-        shards::api::explain(&call.console.broker, &question).map_err(Error::invalid)?;
+        shards::api::explain(&call.console.broker, &request).map_err(Error::invalid)?;
     Ok(Reply::json(&json!(explanation)))
 }
 

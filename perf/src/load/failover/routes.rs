@@ -22,8 +22,8 @@ pub(crate) struct Routes {
 struct Known {
     leaders: Option<Leaders>,
     asked_ns: u64,
-    /// How many questions there were: each goes to another broker.
-    questions: usize,
+    /// How many requests there were: each goes to another broker.
+    requests: usize,
 }
 
 impl Routes {
@@ -35,8 +35,8 @@ impl Routes {
     pub(crate) fn leader(&self, partition: usize, since_ns: u64, clock: &Clock) -> Option<String> {
         let mut known = self.known.lock().expect("no holder panics");
         if known.leaders.is_none() || known.asked_ns < since_ns {
-            let broker = &self.brokers[known.questions % self.brokers.len()];
-            known.questions += 1;
+            let broker = &self.brokers[known.requests % self.brokers.len()];
+            known.requests += 1;
             known.asked_ns = clock.now_ns();
             let response = Connection::open_for(broker, RESPONSE_LIMIT)
                 .and_then(|mut open| Leaders::ask(&mut open, &self.topics, self.partitions));

@@ -2,14 +2,14 @@
 //!
 //! The argument is that of ReadIndex (`reads.rs`). A leader notes its term and commit index, and then asks
 //! the other voters whether they still follow it in that term. If a majority does, no later leader had been
-//! elected when it took the note. The caller carries the questions, for many groups at once. No clock is used.
+//! elected when it took the note. The caller carries the requests, for many groups at once. No clock is used.
 
 use raft_rs::StateRole;
 use wal::{Index, ReplicaId, Term};
 
 use super::Group;
 
-/// What a leader knows when a read begins. Only responses to later questions confirm it.
+/// What a leader knows when a read begins. Only responses to later requests confirm it.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim {
     pub leader: ReplicaId,

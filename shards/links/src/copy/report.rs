@@ -21,7 +21,7 @@ const NODE_PATIENCE: Duration = Duration::from_secs(3);
 const OPEN_SHOWN_MAX: usize = 10;
 
 /// The link, and whether only mirrors are meant that are being adopted or promoted.
-pub(crate) type Question = (String, bool);
+pub(crate) type Request = (String, bool);
 
 /// The names are short, because a node may lead 100,000 partitions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -68,11 +68,11 @@ pub(crate) async fn gather(broker: &Broker, link: &str, only_changing: bool) -> 
     all.into_iter().map(|report| (GroupId(report.group), report)).collect()
 }
 
-pub(crate) async fn of_node(broker: &Broker, question: Question) -> Vec<Report> {
-    broker.call_all(move |broker| of_shard(broker, question.clone())).await.concat()
+pub(crate) async fn of_node(broker: &Broker, request: Request) -> Vec<Report> {
+    broker.call_all(move |broker| of_shard(broker, request.clone())).await.concat()
 }
 
-async fn of_shard(broker: Broker, (link, only_changing): Question) -> Vec<Report> {
+async fn of_shard(broker: Broker, (link, only_changing): Request) -> Vec<Report> {
     let (image, links, mut led) = (broker.image(), Links::of(&broker), Vec::new());
     let is_meant =
         |stage: Stage| if only_changing { is_changing(stage) } else { stage.is_mirror() };

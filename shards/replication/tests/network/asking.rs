@@ -1,4 +1,4 @@
-//! Questions before there is a cluster.
+//! Requests before there is a cluster.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -44,9 +44,9 @@ fn nodes_without_a_cluster_respond_to_each_other() {
         let asker = world.add_node("node1", 2, |shard| async move {
             let net = start(&shard, identity(1));
             shard.sleep(SECOND).await;
-            let ask = |host: &str, question: &'static str| {
+            let ask = |host: &str, request: &'static str| {
                 let (net, address) = (net.clone(), format!("{host}:9093"));
-                async move { net.ask(&address, question.into(), SECOND).await }
+                async move { net.ask(&address, request.into(), SECOND).await }
             };
             let reply = ask("node2", "who?").await.expect("an answer");
             assert_eq!(reply.peer, identity(2));

@@ -183,18 +183,13 @@ impl Handlers for ShardRecorder {
     }
 }
 
-/// Responds with its own name, and the question.
+/// Responds with its own name, and the request.
 pub struct Founder(pub Identity);
 
 impl Founding for Founder {
-    fn respond(
-        &self,
-        from: &Identity,
-        _: Handshake,
-        question: Bytes,
-    ) -> LocalFuture<Option<Bytes>> {
-        let response = format!("{} to {}: {question:?}", self.0.node, from.node);
-        let is_refused = question == "?"[..];
+    fn respond(&self, from: &Identity, _: Handshake, request: Bytes) -> LocalFuture<Option<Bytes>> {
+        let response = format!("{} to {}: {request:?}", self.0.node, from.node);
+        let is_refused = request == "?"[..];
         Box::pin(async move { (!is_refused).then(|| response.into()) })
     }
 }

@@ -15,11 +15,11 @@ use crate::shard::Broker;
 
 /// Of each list in an explanation.
 const ACLS_MAX: usize = 100;
-/// The addresses that are tried for a question without a host. With more, the host is demanded.
+/// The addresses that are tried for a request without a host. With more, the host is demanded.
 const ADDRESSES_MAX: usize = 256;
 
 /// The parameters of `/security/explain`.
-pub struct Question<'a> {
+pub struct ExplainRequest<'a> {
     pub user: &'a str,
     pub operation: &'a str,
     pub resource_type: &'a str,
@@ -34,7 +34,7 @@ pub struct Question<'a> {
 pub struct Explanation {
     /// If it depends on the host: the verdict for a host that no ACL names.
     pub allowed: bool,
-    /// The question names no host, and the verdict differs between hosts.
+    /// The request names no host, and the verdict differs between hosts.
     #[serde(default)]
     pub depends_on_host: bool,
     pub reason: String,
@@ -45,31 +45,31 @@ pub struct Explanation {
     pub inactive_acls: Vec<String>,
 }
 
-/// The error says what is wrong with the question.
-pub fn explain(broker: &Broker, question: &Question<'_>) -> Result<Explanation, String> {
-    let operation = named("operation", question.operation, |code| {
+/// The error says what is wrong with the request.
+pub fn explain(broker: &Broker, request: &ExplainRequest<'_>) -> Result<Explanation, String> {
+    let operation = named("operation", request.operation, |code| {
         Operation::from_code(code).filter(|it| *it != Operation::All)
     })?;
-    let resource = named("resource_type", question.resource_type, Resource::from_code)?;
-    let name = if resource == Resource::Cluster { CLUSTER_NAME } else { question.resource_name };
-    let user = question.user.strip_prefix("User:").unwrap_or(question.user);
+    let resource = named("resource_type", request.resource_type, Resource::from_code)?;
+    let name = if resource == Resource::Cluster { CLUSTER_NAME } else { request.resource_name };
+    let user = request.user.strip_prefix("User:").unwrap_or(request.user);
     if user.is_empty() || name.is_empty() {
         return Err("name a `user` and a `resource_name`".into());
     }
     if user.starts_with(metadata::access::GROUP_PREFIX) {
         return Err("name any user as `user`, and the group without its prefix in `groups`".into());
     }
-    let claimed = question.groups.split(',').map(str::trim).filter(|it| !it.is_empty());
+    let claimed = request.groups.split(',').map(str::trim).filter(|it| !it.is_empty());
     let mut claimed = Vec::from_iter(claimed.map(str::to_owned));
     claimed.sort();
     let asked = Asked { user, claimed: &claimed, operation, resource, name };
-    match question.host {
+    match request.host {
         "" => Ok(from_any_host(broker, asked)),
         host => Ok(from_host(broker, asked, host.parse().map_err(|_| "`host` is an IP address")?)),
     }
 }
 
-/// A question without its host.
+/// A request without its host.
 #[derive(Clone, Copy)]
 struct Asked<'a> {
     user: &'a str,

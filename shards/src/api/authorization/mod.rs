@@ -41,7 +41,7 @@ mod topics;
 mod transactions;
 
 pub use caller::{visible_topics, Caller};
-pub use explanation::{explain, Explanation, Question};
+pub use explanation::{explain, ExplainRequest, Explanation};
 pub(super) use review::review;
 
 use net::{LocalFuture, Request, RequestKind, Response, ResponseKind};

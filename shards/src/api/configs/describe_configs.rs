@@ -45,7 +45,7 @@ pub(in crate::api) async fn handle<A: Admin>(
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let image = admin.image();
-    // A response is far larger than its question, so a resource that is named many times has one.
+    // A response is far larger than its request, so a resource that is named many times has one.
     let mut known = BTreeSet::new();
     let asked = request.resources.iter();
     let asked = asked.filter(|it| known.insert((it.resource_type, it.resource_name.as_str())));

@@ -25,10 +25,10 @@ use crate::shard::rpc::silence;
 use crate::shard::Broker;
 use clients::Known;
 use documents::{Cause, Diagnosis, Effect, OpenTransaction, Subject};
-use node::{Found, Group, Held, Owner, Part, Question, CLIENTS_MAX, DIAGNOSIS};
+use node::{Found, Group, Held, Owner, Part, Request, CLIENTS_MAX, DIAGNOSIS};
 use viewer::Viewer;
 
-/// For each question. A node that misses one is not asked again.
+/// For each request. A node that misses one is not asked again.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Younger transactions are the normal work of a producer.
 const HELD_MIN_MS: i64 = 1000;
@@ -75,7 +75,7 @@ struct Inquiry<'a> {
 impl Inquiry<'_> {
     async fn run(mut self, subject: Subject) -> Diagnosis {
         let (mut found, mut group, mut rejected) = (Vec::new(), None, Vec::new());
-        for (node, part) in self.ask(Question::Find(subject.clone())).await {
+        for (node, part) in self.ask(Request::Find(subject.clone())).await {
             self.result.since_ms = self.result.since_ms.max(part.since_ms);
             if part.has_dropped_rows {
                 self.lacks(format!("Node {node} has seen too many clients, and has dropped some."));
@@ -104,10 +104,10 @@ impl Inquiry<'_> {
     }
 
     /// The responses, with the ids of their nodes.
-    async fn ask(&mut self, question: Question) -> Vec<(i32, Part)> {
-        let (broker, question) = (self.broker, &question);
+    async fn ask(&mut self, request: Request) -> Vec<(i32, Part)> {
+        let (broker, request) = (self.broker, &request);
         let one =
-            async |node| (node, DIAGNOSIS.send_if_alive(broker, node, question, TIMEOUT).await);
+            async |node| (node, DIAGNOSIS.send_if_alive(broker, node, request, TIMEOUT).await);
         let asked = Vec::from_iter(self.nodes.drain(..).map(one));
         let mut parts = Vec::new();
         for (node, part) in rt::join_all(asked).await {
@@ -149,7 +149,7 @@ impl Inquiry<'_> {
         }
         let new = |names: &Names| Known { names: names.clone(), reports: Vec::new() };
         let mut clients = Vec::from_iter(wanted.iter().map(new));
-        for (node, part) in self.ask(Question::Read(wanted)).await {
+        for (node, part) in self.ask(Request::Read(wanted)).await {
             for report in part.rows {
                 let client = clients.iter_mut().find(|it| it.names == report.names);
                 client.into_iter().zip([report]).for_each(|(it, row)| it.reports.push((node, row)));
@@ -219,7 +219,7 @@ impl Inquiry<'_> {
         if count == 0 {
             return Vec::new();
         }
-        let parts = self.ask(Question::Partitions(partitions)).await;
+        let parts = self.ask(Request::Partitions(partitions)).await;
         if let missing @ 1.. = count.saturating_sub(parts.iter().map(|(_, it)| it.led).sum()) {
             let missing = counted(missing, "partition");
             self.lacks(format!("No leader has responded about the transactions in {missing}."));
@@ -232,7 +232,7 @@ impl Inquiry<'_> {
         if producers.is_empty() {
             return Vec::new();
         }
-        let parts = self.ask(Question::Producers(producers)).await;
+        let parts = self.ask(Request::Producers(producers)).await;
         parts.into_iter().flat_map(|(_, it)| it.owners).collect()
     }
 

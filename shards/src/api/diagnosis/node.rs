@@ -1,4 +1,4 @@
-//! One node's part of a diagnosis: the questions that it is asked in turn, and its responses. On shard 0.
+//! One node's part of a diagnosis: the requests that it is asked in turn, and its responses. On shard 0.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,14 +20,14 @@ use crate::shard::coordination::leader_calls::home_of;
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
 
-pub(crate) const DIAGNOSIS: Rpc<Question, Part> = Rpc::json(RpcId::Diagnosis);
+pub(crate) const DIAGNOSIS: Rpc<Request, Part> = Rpc::json(RpcId::Diagnosis);
 /// The same RPC as a distrusted sender gets it, whose request is not even read.
 pub(crate) const REFUSED_DIAGNOSIS: Rpc<(), Refusal> = Rpc::binary(DIAGNOSIS.id);
 /// In one diagnosis.
 pub(super) const CLIENTS_MAX: usize = 100;
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum Request {
     /// The clients that match, and the group.
     Find(Subject),
     Read(Vec<Names>),
@@ -37,7 +37,7 @@ pub(crate) enum Question {
     Producers(BTreeSet<i64>),
 }
 
-/// Each question fills its own fields.
+/// Each request fills its own fields.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Part {
@@ -126,12 +126,12 @@ pub(crate) struct Owner {
     pub timeout_ms: i32,
 }
 
-pub(crate) async fn respond(broker: &Broker, question: Question) -> Part {
-    match question {
-        Question::Find(subject) => find(broker, subject).await,
-        Question::Read(clients) => read(broker, clients).await,
-        Question::Partitions(groups) => partitions(broker, groups.into()).await,
-        Question::Producers(producers) => owners(broker, Arc::new(producers)).await,
+pub(crate) async fn respond(broker: &Broker, request: Request) -> Part {
+    match request {
+        Request::Find(subject) => find(broker, subject).await,
+        Request::Read(clients) => read(broker, clients).await,
+        Request::Partitions(groups) => partitions(broker, groups.into()).await,
+        Request::Producers(producers) => owners(broker, Arc::new(producers)).await,
     }
 }
 

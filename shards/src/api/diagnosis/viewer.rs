@@ -1,4 +1,4 @@
-//! What the sender of a question may see of a diagnosis. The route has demanded Describe on the cluster.
+//! What the sender of a request may see of a diagnosis. The route has demanded Describe on the cluster.
 //!
 //! That shows users and client ids, as `/cluster/clients` does. Other names need Describe on their resource, and the
 //! limits of quotas DescribeConfigs on the cluster. Alter on the cluster, which could grant all that, shows everything.

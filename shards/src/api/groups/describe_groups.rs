@@ -30,7 +30,7 @@ pub(crate) async fn handle<G: Groups>(
         false => NO_OPERATIONS,
     };
     let mut described = Vec::new();
-    // A response may be far larger than its question, so a group that is named many times has one.
+    // A response may be far larger than its request, so a group that is named many times has one.
     let mut known = IndexSet::new();
     for name in request.groups {
         if !known.insert(name.clone()) {

@@ -24,7 +24,7 @@ pub(crate) async fn handle(
     _: Request,
     mut body: DescribeProducersRequest,
 ) -> Response {
-    // The response may be far larger than the question, so a partition that is named many times has one.
+    // The response may be far larger than the request, so a partition that is named many times has one.
     let mut known = IndexSet::new();
     for topic in &mut body.topics {
         topic.partition_indexes.retain(|number| known.insert((topic.name.clone(), *number)));

@@ -228,7 +228,7 @@ fn commit_codes(response: &m::OffsetCommitResponse) -> Vec<i16> {
 }
 
 #[test]
-fn the_first_question_makes_the_offsets_topic() {
+fn the_first_request_makes_the_offsets_topic() {
     sim(|shard| async move {
         let node = Node::new(shard);
         assert!(node.image().topic(OFFSETS_TOPIC).is_none());

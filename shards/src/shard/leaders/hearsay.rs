@@ -19,7 +19,7 @@ use crate::shard::{Broker, META_SHARD};
 /// The response has those of the requested nodes that the responding one hears.
 pub(crate) const HEARSAY: Rpc<Vec<NodeId>, Heard> = Rpc::binary(RpcId::RelayLeaders);
 
-/// Between two questions while nodes are silent.
+/// Between two requests while nodes are silent.
 const INTERVAL: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,7 @@
 //!
 //! Leadership, placement, the balancer, stops and health all judge a node here, so that none of them
 //! misses what another knows. A [`NodeView`] is a plain value: the set of [`Reason`]s that apply.
-//! Each question lists the reasons that decide it, and returns the gravest of them. Any shard.
+//! Each check lists the reasons that decide it, and returns the gravest of them. Any shard.
 
 use std::time::Duration;
 
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_names_the_gravest_reason_that_concerns_it() {
+    fn a_check_names_the_gravest_reason_that_concerns_it() {
         let node = view(&[SlowDisk, HangingDisk, Maintenance, NearlyFull]);
         assert_eq!(node.is_settled(), Err(HangingDisk));
         assert_eq!(node.may_lead(), Err(Maintenance));

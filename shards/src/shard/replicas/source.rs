@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The result holds for this time plus the duration of the read, so that the results of several
 /// replicas overlap.
 const VALID_FOR: Duration = Duration::from_secs(10);
-/// For so long after a question the leadership does not return to a preferred replica, which may be the damaged one.
+/// For so long after a request the leadership does not return to a preferred replica, which may be the damaged one.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// Whether a replica has just read all its records. If not, it begins to. On the shard of the group.

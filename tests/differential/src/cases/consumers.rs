@@ -15,13 +15,13 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Encodable;
 
 use super::line::number;
-use super::{Line, Question, Side};
+use super::{Line, Request, Side};
 use crate::message;
 use crate::message::text;
 
 const TIMEOUT_MS: i32 = 60_000;
 
-pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn build_request(side: &Side, line: &Line) -> Option<Request> {
     let (group, member) = (side.group(line), side.member(line.word(0)));
     let groups = vec![GroupId(text(group))];
     Some(match line.command {

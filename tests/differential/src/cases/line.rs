@@ -66,8 +66,8 @@ impl<'a> Line<'a> {
     }
 
     /// The request in the version `v=`, or else in `version`.
-    pub(super) fn asks(&self, version: i16, request: impl crate::pair::Ask) -> super::Question {
-        super::Question::new(self.number("v", version), request)
+    pub(super) fn asks(&self, version: i16, request: impl crate::pair::Ask) -> super::Request {
+        super::Request::new(self.number("v", version), request)
     }
 }
 

@@ -14,7 +14,7 @@ use kafka_protocol::messages::list_offsets_request::*;
 use kafka_protocol::messages::produce_request::*;
 use kafka_protocol::messages::*;
 
-use super::{values, Line, Question, Side};
+use super::{values, Line, Request, Side};
 use crate::batch::{Batch, Record};
 use crate::message;
 use crate::message::text;
@@ -27,7 +27,7 @@ const CONTROL: i16 = 0x20;
 const GIVEN_ID_CHARACTERS: usize = 22;
 const TIMEOUT_MS: i32 = 10_000;
 
-pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn build_request(side: &Side, line: &Line) -> Option<Request> {
     let list = line.word(0);
     Some(match line.command {
         "send" | "put" => line.asks(12, producing(side, line)),

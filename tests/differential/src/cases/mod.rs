@@ -89,21 +89,21 @@ fn values(response: &Node, field: &str) -> Vec<String> {
 }
 
 /// An encoded request, and how its response is read.
-struct Question {
+struct Request {
     key: ApiKey,
     version: i16,
     body: BytesMut,
     decode: fn(ApiKey, i16, &mut Bytes) -> Node,
 }
 
-impl Question {
-    fn new<R: Ask>(version: i16, request: R) -> Question {
+impl Request {
+    fn new<R: Ask>(version: i16, request: R) -> Request {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).expect("a request of this version");
         let decode = |_, version, body: &mut Bytes| {
             Node::read(&format!("{:?}", R::Response::decode(body, version).expect("an answer")))
         };
-        Question { key: ApiKey::try_from(R::KEY).expect("a known key"), version, body, decode }
+        Request { key: ApiKey::try_from(R::KEY).expect("a known key"), version, body, decode }
     }
 
     fn send(&self, connection: &mut Connection) -> i32 {
@@ -127,7 +127,7 @@ impl Question {
 struct Side {
     port: u16,
     connection: Option<Connection>,
-    aside: Option<(Question, Connection, i32)>,
+    aside: Option<(Request, Connection, i32)>,
     case: String,
     topics: BTreeMap<String, (String, Uuid)>,
     /// Ids of producers and classic members, and the last member epoch, by [`Side::name`].
@@ -144,13 +144,13 @@ impl Side {
 
     fn perform(&mut self, line: &Line) -> Node {
         if line.command == "collect" {
-            let (question, mut connection, id) = self.aside.take().expect("a request aside");
-            return question.receive(&mut connection, id).unwrap_or_else(|outcome| outcome);
+            let (request, mut connection, id) = self.aside.take().expect("a request aside");
+            return request.receive(&mut connection, id).unwrap_or_else(|outcome| outcome);
         }
         if line.has("aside") {
-            let (question, mut connection) = (self.question(line), self.connect());
-            let id = question.send(&mut connection);
-            self.aside = Some((question, connection, id));
+            let (request, mut connection) = (self.build_request(line), self.connect());
+            let id = request.send(&mut connection);
+            self.aside = Some((request, connection, id));
             return Node::List(Vec::new());
         }
         let response = self.poll(line, |response| line.is_met_by(&logs::tidied(response.clone())));
@@ -195,22 +195,22 @@ impl Side {
     }
 
     fn ask(&mut self, line: &Line) -> Node {
-        let question = self.question(line);
+        let request = self.build_request(line);
         let mut connection = self.connection.take().unwrap_or_else(|| self.connect());
-        let id = question.send(&mut connection);
-        let response = question.receive(&mut connection, id);
+        let id = request.send(&mut connection);
+        let response = request.receive(&mut connection, id);
         self.connection = response.is_ok().then_some(connection);
         response.unwrap_or_else(|outcome| outcome)
     }
 
-    fn question(&self, line: &Line) -> Question {
+    fn build_request(&self, line: &Line) -> Request {
         let kinds = [
-            transactions::question,
-            logs::question,
-            consumers::question,
-            newest::question,
-            share::question,
-            streams::question,
+            transactions::build_request,
+            logs::build_request,
+            consumers::build_request,
+            newest::build_request,
+            share::build_request,
+            streams::build_request,
         ];
         kinds.iter().find_map(|kind| kind(self, line)).expect("a known command")
     }

@@ -12,10 +12,10 @@ use kafka_protocol::protocol::Decodable;
 use uuid::Uuid;
 
 use super::line::number;
-use super::{Line, Question, Side};
+use super::{Line, Request, Side};
 use crate::tree::Node;
 
-pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn build_request(side: &Side, line: &Line) -> Option<Request> {
     let ("raw", [key, version, fields @ ..]) = (line.command, &line.words[..]) else { return None };
     let mut body = BytesMut::new();
     for field in fields {
@@ -34,7 +34,7 @@ pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
         }
     }
     let key = ApiKey::iter().find(|known| format!("{known:?}") == *key)?;
-    Some(Question { key, version: number(version), body, decode })
+    Some(Request { key, version: number(version), body, decode })
 }
 
 pub(super) fn put_text(body: &mut BytesMut, text: &str) {

@@ -8,12 +8,12 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
 use super::line::number;
-use super::{newest, Line, Question, Side};
+use super::{newest, Line, Request, Side};
 use crate::message;
 use crate::message::text;
 use crate::tree::Node;
 
-pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn build_request(side: &Side, line: &Line) -> Option<Request> {
     let group = side.group(line);
     Some(match line.command {
         "take" => taking(side, line),
@@ -115,7 +115,7 @@ macro_rules! topics {
     };
 }
 
-fn taking(side: &Side, line: &Line) -> Question {
+fn taking(side: &Side, line: &Line) -> Request {
     use share_fetch_request::*;
     let (group, member, usual) =
         (side.group(line), line.text("member", line.word(0)), i32::from(!line.has("renew")));
@@ -138,7 +138,7 @@ fn taking(side: &Side, line: &Line) -> Question {
     )
 }
 
-fn acknowledging(side: &Side, line: &Line) -> Question {
+fn acknowledging(side: &Side, line: &Line) -> Request {
     use share_acknowledge_request::*;
     let (group, member) = (side.group(line), line.word(0));
     let request = message!(ShareAcknowledgeRequest {
@@ -166,7 +166,7 @@ fn newer<R: crate::pair::Ask>(
     version: i16,
     request: R,
     (at, bytes): (usize, &[u8]),
-) -> Question {
+) -> Request {
     if line.value("v").is_some() {
         return line.asks(version, request);
     }
@@ -174,7 +174,7 @@ fn newer<R: crate::pair::Ask>(
     Encodable::encode(&request, &mut body, version - 1).expect("a request of this version");
     body.splice(at..at, bytes.iter().copied());
     let key = ApiKey::try_from(R::KEY).expect("a known key");
-    Question { key, version, body: BytesMut::from(&body[..]), decode }
+    Request { key, version, body: BytesMut::from(&body[..]), decode }
 }
 
 fn decode(key: ApiKey, version: i16, body: &mut Bytes) -> Node {

@@ -9,13 +9,13 @@ use kafka_protocol::messages::ApiKey;
 
 use super::line::number;
 use super::newest::{put_text, structure};
-use super::{Line, Question, Side};
+use super::{Line, Request, Side};
 use crate::tree::Node;
 
 const NO_TAGS: u8 = 0;
 const TASKS: &str = "[ subtopology:s partitions:numbers ]";
 
-pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn build_request(side: &Side, line: &Line) -> Option<Request> {
     let (version, mut body) = (line.number("v", 1), BytesMut::new());
     let key = match line.command {
         "streams-beat" => {
@@ -30,7 +30,7 @@ pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
         _ => return None,
     };
     body.put_u8(NO_TAGS);
-    Some(Question { key, version, body, decode })
+    Some(Request { key, version, body, decode })
 }
 
 fn list<T>(body: &mut BytesMut, items: &[T], put: impl Fn(&mut BytesMut, &T)) {

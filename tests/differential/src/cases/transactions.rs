@@ -8,11 +8,11 @@ use kafka_protocol::messages::txn_offset_commit_request::*;
 use kafka_protocol::messages::write_txn_markers_request::*;
 use kafka_protocol::messages::*;
 
-use super::{Line, Question, Side};
+use super::{Line, Request, Side};
 use crate::message;
 use crate::message::text;
 
-pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn build_request(side: &Side, line: &Line) -> Option<Request> {
     let id = TransactionalId(text(&side.transactional_id(line)));
     let (producer, epoch) = (side.producer(line), line.number("e", 0i16));
     Some(match line.command {

@@ -56,7 +56,7 @@ pub(crate) fn committing(
     })
 }
 
-/// The first question makes the offsets topic on both; Kafka loads the coordinator behind it.
+/// The first request makes the offsets topic on both; Kafka loads the coordinator behind it.
 pub(super) fn first_coordinator(pair: &mut Pair) {
     super::group_coordinators(pair);
     pair.settle("the first coordinator", 3, |_| message!(FindCoordinatorRequest { key: "gr-a" }));

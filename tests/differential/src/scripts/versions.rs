@@ -1,4 +1,4 @@
-//! kafka-semantics.md section 2: what is advertised, and the responses to questions about it.
+//! kafka-semantics.md section 2: what is advertised, and the responses to requests about it.
 
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 
@@ -8,7 +8,7 @@ use crate::pair::Pair;
 pub(super) fn script(pair: &mut Pair) {
     advertised(pair);
     features(pair);
-    questions(pair);
+    requests(pair);
 }
 
 /// API by API, so that each that is absent is a difference of its own.
@@ -60,7 +60,7 @@ fn features(pair: &mut Pair) {
     pair.compare_values("answer", "zk_migration_ready", a, b);
 }
 
-fn questions(pair: &mut Pair) {
+fn requests(pair: &mut Pair) {
     let asking = |name: &str, version: &str| {
         message!(ApiVersionsRequest {
             client_software_name: name,
