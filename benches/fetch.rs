@@ -26,7 +26,7 @@ use crate::batch::of_values;
 use crate::ports;
 
 const TOPIC: TopicName = TopicName(StrBytes::from_static_str("fetched"));
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const BATCH_BYTES: usize = 16 << 10;
 /// More than the largest fetch below, and less than the cache.
 const BATCHES: usize = 128;
@@ -73,7 +73,7 @@ impl Client {
     fn of_a_filled_broker(directory: &Path) -> Client {
         let (node, port) = start(directory);
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a limit");
         stream.set_nodelay(true).expect("an option");
         let mut client = Client { stream, response: Vec::new(), _node: node };
         let asked = MetadataRequestTopic::default().with_name(Some(TOPIC));
@@ -144,7 +144,7 @@ fn start(directory: &Path) -> (Node, u16) {
     };
     let launch = uring::Options { shards: Some(1), cpus: Some(Vec::new()) };
     let node = Node(Some(uring::launch(launch, main).expect("io_uring is there")));
-    let port = heard.recv_timeout(PATIENCE).expect("the node is ready");
+    let port = heard.recv_timeout(TIMEOUT).expect("the node is ready");
     (node, port)
 }
 

@@ -381,7 +381,7 @@ const WITHOUT_BROKER: &[&str] = &[
     "api/records/current_leaders.rs",
     "api/records/fetch/slots.rs",
     "api/records/produce/append.rs",
-    "api/records/produce/patience.rs",
+    "api/records/produce/batch_wait.rs",
     // Background tasks and metrics.
     "cluster/healing/failed_reads.rs",
     "metrics/activity.rs",

@@ -35,18 +35,18 @@ impl CopyGuard {
         CopyGuard { shard: shard.clone(), data: data.clone(), node, address }
     }
 
-    /// Fails if the directory is a copy. `patience` limits the wait for each address.
+    /// Fails if the directory is a copy. `timeout` limits the wait for each address.
     pub(crate) async fn check(
         &self,
         network: &Network,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), FormationError> {
         if self.shard.is_mutated(Mutation::AdmitClone) {
             return Ok(());
         }
         let former = self.read(ADDRESS_FILE).await?.filter(|former| *former != self.address);
         // The handshake shows all that matters. It also lets the original report a marked copy.
-        let probe = async |address| (address, network.ask(address, Bytes::new(), patience).await);
+        let probe = async |address| (address, network.ask(address, Bytes::new(), timeout).await);
         let addresses = [&self.address].into_iter().chain(&former);
         let probes = rt::join_all(addresses.map(|it| probe(it.as_str())).collect::<Vec<_>>()).await;
         for (address, response) in probes {

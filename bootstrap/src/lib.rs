@@ -78,7 +78,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often it looks which ones are missing.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// For how long an HTTP port may still be in use.
-const PORT_PATIENCE: Duration = Duration::from_secs(2);
+const PORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts to change the metadata.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -674,13 +674,13 @@ async fn open_ports(broker: &Broker) -> Result<[Option<u16>; 3], StartError> {
 
 /// The waiting room may have had this port, and io_uring releases a socket a moment after it is closed.
 async fn when_free(broker: &Broker, open: impl Fn() -> io::Result<u16>) -> io::Result<u16> {
-    let until = broker.shard().now() + PORT_PATIENCE;
+    let until = broker.shard().now() + PORT_TIMEOUT;
     loop {
         match open() {
             Err(error)
                 if error.kind() == io::ErrorKind::AddrInUse && broker.shard().now() < until =>
             {
-                broker.shard().sleep(PORT_PATIENCE / 100).await
+                broker.shard().sleep(PORT_TIMEOUT / 100).await
             }
             bound => return bound,
         }

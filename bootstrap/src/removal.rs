@@ -17,7 +17,7 @@ use crate::identity::Identity;
 /// Between two looks, and between two rounds of requests.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// For so long a member hears of no leader before it asks.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 const ASK_LIMIT: Duration = Duration::from_secs(1);
 
 /// Returns when the node is known to be removed. `request` is [`Body::Admit`] in the name of this member.
@@ -36,7 +36,7 @@ pub(crate) async fn watch(broker: Broker, request: Message, identity: Identity) 
         if !is_leaving && leader.is_some_and(|leader| broker.nodes().is_alive(leader)) {
             led_at = shard.now();
         }
-        if shard.now().saturating_since(led_at) < PATIENCE {
+        if shard.now().saturating_since(led_at) < TIMEOUT {
             continue;
         }
         let peers = broker.nodes().peers(&image).into_iter();

@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::nodes::execute::{self, Execute};
 use crate::{nodes, Console};
 
-/// For requests that have a timeout. It is shorter than the patience of a call.
+/// For requests that have a timeout. It is shorter than that of a call.
 pub(crate) const TIMEOUT_MS: i32 = 10_000;
 
 pub(crate) struct Client {

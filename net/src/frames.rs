@@ -265,7 +265,7 @@ impl FrameReader {
             false => READ_MIN_BYTES,
         };
         let enough = (SHARING_FRAMES * self.last_frame_bytes).max(READ_MIN_BYTES / 4);
-        let mut patience = SHRINK_AFTER.min(idle_max);
+        let mut timeout = SHRINK_AFTER.min(idle_max);
         loop {
             if self.buffer.capacity() < reserve.min(enough) + LOOK_AHEAD_BYTES {
                 self.buffer.reserve(reserve + LOOK_AHEAD_BYTES);
@@ -273,7 +273,7 @@ impl FrameReader {
             // The smallest buffers are not counted, because the number of connections is limited.
             self.charge.set(if reserve > READ_MIN_BYTES { reserve } else { 0 });
             let read = self.stream.read_into(&mut self.buffer);
-            match self.shard.timeout(patience, read).await {
+            match self.shard.timeout(timeout, read).await {
                 Ok(Ok(0)) => return Err(Ended::Eof),
                 Ok(Ok(bytes)) => {
                     add(&self.network.stats.bytes_in, bytes as u64);
@@ -293,7 +293,7 @@ impl FrameReader {
             // The buffer of a connection without traffic is released.
             self.buffer = BytesMut::new();
             reserve = IDLE_BUFFER_BYTES;
-            patience = idle_max - waited;
+            timeout = idle_max - waited;
         }
     }
 
@@ -344,17 +344,17 @@ impl FrameReader {
         loop {
             let now = self.shard.now();
             let waited = now.saturating_since(started);
-            let mut patience = self.patience(waited)?.min(self.network.limits.stall_when_short);
+            let mut timeout = self.timeout(waited)?.min(self.network.limits.stall_when_short);
             if is_large && self.pace == Pace::Prompt {
                 let left = self.prompt_time_left(now, waited, whole);
                 if left.is_zero() {
                     self.begin_trickle();
                     return Ok(());
                 }
-                patience = patience.min(left);
+                timeout = timeout.min(left);
             }
             let read = self.stream.read_into(&mut self.buffer);
-            match self.shard.timeout(patience, read).await {
+            match self.shard.timeout(timeout, read).await {
                 Ok(Ok(0)) => return Err(Ended::CutFrame),
                 Ok(Ok(bytes)) => {
                     add(&self.network.stats.bytes_in, bytes as u64);
@@ -444,7 +444,7 @@ impl FrameReader {
 
     /// The time that is left for a frame: its grace period, and more for every byte that has
     /// arrived.
-    fn patience(&self, waited: Duration) -> Result<Duration, Ended> {
+    fn timeout(&self, waited: Duration) -> Result<Duration, Ended> {
         let limits = &self.network.limits;
         let earned = self.buffer.len() as u64 / u64::from(limits.frame_bytes_per_s.max(1));
         let allowed = limits.frame_grace + Duration::from_secs(earned);

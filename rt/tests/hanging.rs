@@ -10,7 +10,7 @@ use chronik_rt::uring::run_one_on;
 use chronik_rt::{FileOptions, IoBackend};
 
 /// For whatever must happen.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_hanging_disk_leaves_threads_for_the_others() {
@@ -38,7 +38,7 @@ fn a_hanging_disk_leaves_threads_for_the_others() {
             hanging.space().await.unwrap();
             assert!(!hanging.exists("a").await.unwrap());
         };
-        let went_on = shard.timeout(PATIENCE, others).await.is_ok();
+        let went_on = shard.timeout(TIMEOUT, others).await.is_ok();
         // A writer ends the waits, without which the shard could not end.
         (went_on, std::fs::File::options().read(true).write(true).open(pipe).unwrap())
     });

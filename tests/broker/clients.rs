@@ -10,7 +10,7 @@ use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, T
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use std::sync::{Arc, Mutex};
 
-use crate::support::{Broker, PATIENCE};
+use crate::support::{Broker, TIMEOUT};
 
 /// What the broker said of each record: its value, and where it is, or why not.
 pub type Reports = Arc<Mutex<Vec<(String, Result<(i32, i64), String>)>>>;
@@ -60,9 +60,9 @@ fn consumer_with(address: &str, group: &str, settings: &[(&str, &str)]) -> BaseC
 
 /// The offsets of a partition's first and next record. In a cluster its leader may just be changing.
 fn watermarks(consumer: &BaseConsumer, topic: &str, partition: i32) -> (i64, i64) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        match consumer.fetch_watermarks(topic, partition, PATIENCE) {
+        match consumer.fetch_watermarks(topic, partition, TIMEOUT) {
             Ok(found) => return found,
             Err(error) => assert!(Instant::now() < deadline, "{topic}/{partition}: {error}"),
         }
@@ -73,7 +73,7 @@ fn watermarks(consumer: &BaseConsumer, topic: &str, partition: i32) -> (i64, i64
 /// Every record of a topic from the beginning, by partition, without a group.
 pub fn read_all(address: &str, topic: &str) -> BTreeMap<i32, Vec<(i64, String, String)>> {
     let consumer = consumer(address, "not-a-group");
-    let metadata = consumer.fetch_metadata(Some(topic), PATIENCE).unwrap();
+    let metadata = consumer.fetch_metadata(Some(topic), TIMEOUT).unwrap();
     let mut wanted = TopicPartitionList::new();
     let mut ends = BTreeMap::new();
     for partition in metadata.topics()[0].partitions() {
@@ -85,7 +85,7 @@ pub fn read_all(address: &str, topic: &str) -> BTreeMap<i32, Vec<(i64, String, S
     let mut read: BTreeMap<i32, Vec<(i64, String, String)>> =
         ends.keys().map(|id| (*id, Vec::new())).collect();
     // However many there are: only silence is a failure.
-    let mut deadline = Instant::now() + PATIENCE;
+    let mut deadline = Instant::now() + TIMEOUT;
     while read.iter().any(|(id, records)| (records.len() as i64) < ends[id]) {
         // The last offsets tell a consumer that is stuck from one that has skipped records.
         let last = || Vec::from_iter(read.values().map(|it| it.last().map(|record| record.0)));
@@ -98,7 +98,7 @@ pub fn read_all(address: &str, topic: &str) -> BTreeMap<i32, Vec<(i64, String, S
             };
             let record = (message.offset(), text(message.key()), text(message.payload()));
             read.get_mut(&message.partition()).unwrap().push(record);
-            deadline = Instant::now() + PATIENCE;
+            deadline = Instant::now() + TIMEOUT;
         }
     }
     read
@@ -122,7 +122,7 @@ fn what_is_produced_is_consumed_with_every_codec() {
             let record = record.headers(OwnedHeaders::new().insert(header));
             producer.send(record).map_err(|(error, _)| error).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(TIMEOUT).unwrap();
         let reports = producer.context().0.lock().unwrap().clone();
         assert_eq!(reports.len(), count);
         for (value, place) in &reports {
@@ -145,13 +145,13 @@ fn a_group_reads_everything_once_and_goes_on_where_it_stopped() {
             let record = BaseRecord::to("grouped").key(&key).payload(&value);
             producer.send(record).map_err(|(error, _)| error).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(TIMEOUT).unwrap();
     };
     let take = |count: usize| {
         let consumer = consumer(&broker.address(), "readers");
         consumer.subscribe(&["grouped"]).unwrap();
         let mut values = Vec::new();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while values.len() < count {
             assert!(Instant::now() < deadline, "{} of {count} values", values.len());
             if let Some(message) = consumer.poll(Duration::from_millis(100)) {
@@ -180,14 +180,14 @@ fn a_consumer_that_waits_gets_a_response_when_a_record_arrives() {
         producer.send(record).map_err(|(error, _)| error).unwrap();
     };
     send("first");
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     // Whoever gets a response only at the end of this time has given up before.
     let settings = [("fetch.wait.max.ms", "290000"), ("socket.timeout.ms", "300000")];
     let consumer = consumer_with(&broker.address(), "waiting", &settings);
     let mut wanted = TopicPartitionList::new();
     wanted.add_partition_offset("waited", 0, Offset::Beginning).unwrap();
     consumer.assign(&wanted).unwrap();
-    let next = || consumer.poll(PATIENCE).expect("a record").unwrap().offset();
+    let next = || consumer.poll(TIMEOUT).expect("a record").unwrap().offset();
     assert_eq!(next(), 0);
     for offset in 1..6 {
         // The next fetch waits at the broker now.
@@ -209,7 +209,7 @@ fn a_consumer_of_the_new_group_protocol_gets_its_partitions() {
         .create()
         .unwrap();
     consumer.subscribe(&["any"]).unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while consumer.assignment().unwrap().count() == 0 {
         assert!(Instant::now() < deadline, "it gets no assignment");
         consumer.poll(Duration::from_millis(100));

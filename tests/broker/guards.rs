@@ -14,7 +14,7 @@ use crate::hostile::{create, name};
 use crate::metrics::{commit_to, open_transaction, scrape, value};
 use crate::support::http::{request, request_with};
 use crate::support::wire::{Wire, TIMEOUT_MS};
-use crate::support::{eventually, run, Broker, PATIENCE};
+use crate::support::{eventually, run, Broker, TIMEOUT};
 
 const RESTRICTED: [&str; 3] = ["--acls-enabled=true", "--super-users", "User:ANONYMOUS"];
 const TRUSTED: &str = "--raft-trusted-network=true";
@@ -233,6 +233,6 @@ fn an_open_transaction_has_an_age_also_after_a_restart() {
         broker.terminate();
         broker.restart();
     }
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
     eventually("it has ended", || ages(&broker) == (0.0, None));
 }

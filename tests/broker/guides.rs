@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::thread;
 
-use crate::support::{chronik, eventually, ports, run, Broker, Host, PATIENCE};
+use crate::support::{chronik, eventually, ports, run, Broker, Host, TIMEOUT};
 
 /// Loopback addresses that no other test uses.
 struct Hosts(u16);
@@ -126,7 +126,7 @@ fn other_protocols_at_an_address_are_named() {
         let address = listener.local_addr().unwrap().to_string();
         let reply = move |mut stream: TcpStream| {
             let mut request = [0; 1024];
-            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.set_read_timeout(Some(TIMEOUT))?;
             let length = stream.read(&mut request)?;
             stream.write_all(respond(&request[..length]))
         };
@@ -161,7 +161,7 @@ fn other_protocols_at_an_address_are_named() {
 fn dns_server(hosts: [String; 3]) -> String {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap().to_string();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut request = [0; 512];
     thread::spawn(move || {
         while let Ok((_, asker)) = socket.recv_from(&mut request) {

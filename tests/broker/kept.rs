@@ -16,7 +16,7 @@ const NOT_ENOUGH_REPLICAS: i16 = 19;
 /// A coordinator is not there yet, or the last transaction has not ended.
 const AGAIN: [i16; 4] = [14, 15, 16, 51];
 
-fn patiently(mut ask: impl FnMut() -> i16) -> i16 {
+fn with_retries(mut ask: impl FnMut() -> i16) -> i16 {
     let mut code = 0;
     eventually("the coordinator answers", || {
         code = ask();
@@ -34,13 +34,13 @@ pub fn create_topic(wire: &mut Wire, topic: &str, partitions: i32) -> i16 {
 pub fn commit(wire: &mut Wire, group: &str, topic: &str, partitions: i32) -> i16 {
     let request =
         requests::commit(group, topic, (0..partitions).map(|it| (it, 0)), &"m".repeat(4096));
-    patiently(|| wire.request(7, &request).topics[0].partitions[0].error_code)
+    with_retries(|| wire.request(7, &request).topics[0].partitions[0].error_code)
 }
 
 pub fn join(wire: &mut Wire, group: &str, metadata_bytes: usize) -> i16 {
     let request = requests::join_group(group, &vec![0; metadata_bytes], 1_800_000, 1_800_000);
     let request = request.with_protocol_type(text("other"));
-    patiently(|| wire.request(3, &request).error_code)
+    with_retries(|| wire.request(3, &request).error_code)
 }
 
 pub fn subscribe(wire: &mut Wire, group: &str, topic: &str) -> i16 {
@@ -50,14 +50,14 @@ pub fn subscribe(wire: &mut Wire, group: &str, topic: &str) -> i16 {
 fn subscribe_with(wire: &mut Wire, group: &str, topic: &str, regex: Option<&str>) -> i16 {
     let request = requests::subscribe(group, "member", topic);
     let request = request.with_subscribed_topic_regex(regex.map(text));
-    patiently(|| wire.request(1, &request).error_code)
+    with_retries(|| wire.request(1, &request).error_code)
 }
 
 pub fn init(wire: &mut Wire, id: &str) -> InitProducerIdResponse {
     let find = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(1);
-    patiently(|| wire.request(2, &find).error_code);
+    with_retries(|| wire.request(2, &find).error_code);
     let (request, mut response) = (requests::init_producer(Some(id), 600_000), Default::default());
-    patiently(|| {
+    with_retries(|| {
         response = wire.request(4, &request);
         response.error_code
     });
@@ -182,7 +182,7 @@ fn checkpoint(wire: &mut Wire, id: &str) -> InitProducerIdResponse {
     let producer = init(wire, id);
     assert_eq!(producer.error_code, 0, "{id}");
     let add = requests::add_partitions((id, producer.producer_id, 0), "orders", &[0]);
-    let code = patiently(|| {
+    let code = with_retries(|| {
         let response = wire.request(3, &add);
         response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
     });
@@ -192,7 +192,7 @@ fn checkpoint(wire: &mut Wire, id: &str) -> InitProducerIdResponse {
 
 fn commit_again(wire: &mut Wire, id: &str, producer: &InitProducerIdResponse) -> i16 {
     let end = requests::end_transaction((id, producer.producer_id, 0), true);
-    patiently(|| wire.request(3, &end).error_code)
+    with_retries(|| wire.request(3, &end).error_code)
 }
 
 #[test]
@@ -288,7 +288,10 @@ fn add_offsets(wire: &mut Wire, numbers: std::ops::Range<usize>) {
     for number in numbers {
         let request =
             requests::commit(&format!("group-{number}"), "orders", (0..10).map(|it| (it, 0)), "");
-        assert_eq!(patiently(|| wire.request(7, &request).topics[0].partitions[0].error_code), 0);
+        assert_eq!(
+            with_retries(|| wire.request(7, &request).topics[0].partitions[0].error_code),
+            0
+        );
     }
 }
 
@@ -371,7 +374,7 @@ fn groups_keep_no_compiled_expressions() {
     let mut wire = Wire::connect(broker.port());
     assert_eq!(create_topic(&mut wire, "t", 1), 0);
     let find = FindCoordinatorRequest::default().with_key(text("g"));
-    patiently(|| {
+    with_retries(|| {
         wire.ask::<_, FindCoordinatorResponse>(ApiKey::FindCoordinator, 2, &find).error_code
     });
     let mut resident_after = |groups: std::ops::Range<usize>| {

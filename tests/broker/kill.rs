@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use crate::clients::{consumer, producer, read_all};
 use crate::load::Load;
-use crate::support::{Broker, PATIENCE};
+use crate::support::{Broker, TIMEOUT};
 
 #[test]
 fn everything_acknowledged_is_there_after_a_kill() {
@@ -23,7 +23,7 @@ fn everything_acknowledged_is_there_after_a_kill() {
         let record = BaseRecord::to("kept").key(&key).payload(&value);
         producer.send(record).map_err(|(error, _)| error).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     broker.kill();
     broker.restart();
     let read = read_all(&broker.address(), "kept");
@@ -93,7 +93,7 @@ fn a_stopped_process_that_goes_on_has_lost_and_doubled_nothing() {
         // The first response to a new client knows all that was acknowledged before.
         let asks = consumer(&broker.address(), "asks");
         for (partition, end) in ends {
-            let (_, high) = asks.fetch_watermarks("paused", partition, PATIENCE).unwrap();
+            let (_, high) = asks.fetch_watermarks("paused", partition, TIMEOUT).unwrap();
             assert!(high >= end, "{partition} ends at {high}, {end} was acknowledged");
         }
         load.wait_for_acknowledged(500);

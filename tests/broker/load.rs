@@ -96,7 +96,8 @@ impl Load {
         let stop = Arc::new(AtomicBool::new(false));
         let small: [(&str, &str); 1] = [("linger.ms", "2")];
         let large = [("linger.ms", "20"), ("batch.size", "1000000")];
-        let producers = [&small[..], &large[..]].map(|own| Arc::new(patient(address, own)));
+        let producers =
+            [&small[..], &large[..]].map(|own| Arc::new(retrying_producer(address, own)));
         let senders = producers.iter().zip([0, LARGE_BYTES]).map(|(producer, padding)| {
             let (producer, topic, stop) = (producer.clone(), topic.to_owned(), stop.clone());
             thread::spawn(move || send(&producer, &topic, padding, pauses, &stop))
@@ -212,7 +213,7 @@ impl Outcome {
 }
 
 /// A producer that tries again for as long as a test may take.
-fn patient(address: &str, own: &[(&str, &str)]) -> ThreadedProducer<Reporter> {
+fn retrying_producer(address: &str, own: &[(&str, &str)]) -> ThreadedProducer<Reporter> {
     let mut settings = vec![
         ("enable.idempotence", "true"),
         ("message.timeout.ms", "600000"),

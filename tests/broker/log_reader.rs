@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::support::http::try_get;
 use crate::support::wire::Wire;
-use crate::support::{chronik, eventually, ports, run, PATIENCE};
+use crate::support::{chronik, eventually, ports, run, TIMEOUT};
 
 struct Unread {
     child: Child,
@@ -38,7 +38,7 @@ impl Unread {
         let full = std::iter::repeat_with(|| writer.write(b"\n")).find_map(Result::err);
         assert_eq!(full.unwrap().kind(), ErrorKind::WouldBlock);
         writer.set_nonblocking(stream == Stream::NonBlocking).unwrap();
-        reader.set_read_timeout(Some(PATIENCE)).unwrap();
+        reader.set_read_timeout(Some(TIMEOUT)).unwrap();
 
         let directory = tempfile::tempdir().unwrap();
         let mut command = chronik();

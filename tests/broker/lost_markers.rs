@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 use crate::disks::Topic;
 use crate::repair::{files, repair};
 use crate::support::wire::Wire;
-use crate::support::{eventually, http, run, Broker, PATIENCE};
+use crate::support::{eventually, http, run, Broker, TIMEOUT};
 
 const TOPIC: &str = "payments";
 const OTHER: &str = "other";
@@ -39,7 +39,7 @@ impl Application {
         let mut config = client(addresses);
         config.set("transactional.id", id).set("transaction.timeout.ms", "600000");
         let producer: BaseProducer = config.create().unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
+        producer.init_transactions(TIMEOUT).unwrap();
         Application(producer)
     }
 
@@ -47,13 +47,13 @@ impl Application {
         self.0.begin_transaction()?;
         let record = BaseRecord::<str, str>::to(topic).partition(0).payload(value);
         self.0.send(record).map_err(|(error, _)| error)?;
-        self.0.flush(PATIENCE)
+        self.0.flush(TIMEOUT)
     }
 
     fn end(&self, commits: bool) -> KafkaResult<()> {
         match commits {
-            true => self.0.commit_transaction(PATIENCE),
-            false => self.0.abort_transaction(PATIENCE),
+            true => self.0.commit_transaction(TIMEOUT),
+            false => self.0.abort_transaction(TIMEOUT),
         }
     }
 
@@ -84,7 +84,7 @@ fn committed_until(addresses: &str, last: &str) -> String {
     let mut wanted = TopicPartitionList::new();
     wanted.add_partition_offset(TOPIC, 0, Offset::Beginning).unwrap();
     consumer.assign(&wanted).unwrap();
-    let (mut values, deadline) = (Vec::<String>::new(), Instant::now() + PATIENCE);
+    let (mut values, deadline) = (Vec::<String>::new(), Instant::now() + TIMEOUT);
     while values.last().is_none_or(|value| value != last) {
         assert!(Instant::now() < deadline, "read {values:?}, and the last record does not come");
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
@@ -220,7 +220,7 @@ fn a_repair_leaves_an_ongoing_transaction_alone() {
     application.begin(TOPIC, "ongoing").unwrap();
     let plain: BaseProducer = client(&broker.address()).create().unwrap();
     plain.send(BaseRecord::<str, str>::to(TOPIC).partition(0).payload("damaged")).unwrap();
-    plain.flush(PATIENCE).unwrap();
+    plain.flush(TIMEOUT).unwrap();
     lose(&mut broker, "damaged", b"damaged");
     application.end(true).unwrap();
     application.transact(TOPIC, "last", true);
@@ -244,7 +244,7 @@ fn offsets_keep_their_outcome_if_a_segment_loses_their_marker() {
         };
         for (topic, commits) in [(TOPIC, commits), (OTHER, !commits), (OTHER, !commits)] {
             application.0.begin_transaction().unwrap();
-            application.0.send_offsets_to_transaction(&offset_of(topic), &group, PATIENCE).unwrap();
+            application.0.send_offsets_to_transaction(&offset_of(topic), &group, TIMEOUT).unwrap();
             application.end(commits).unwrap();
         }
         application.transact(TOPIC, "last", true);
@@ -259,7 +259,7 @@ fn offsets_keep_their_outcome_if_a_segment_loses_their_marker() {
         let mut offset_in = |broker: &Broker| {
             config.set("bootstrap.servers", broker.address());
             let consumer: BaseConsumer = config.create().unwrap();
-            consumer.committed_offsets(offset_of(TOPIC), PATIENCE).unwrap().elements()[0].offset()
+            consumer.committed_offsets(offset_of(TOPIC), TIMEOUT).unwrap().elements()[0].offset()
         };
         assert_eq!(offset_in(&broker), expected);
         if !commits {

@@ -13,7 +13,7 @@ use requests::text;
 use crate::hostile::{batch, create, produce};
 use crate::support::http::get;
 use crate::support::wire::Wire;
-use crate::support::{eventually, Broker, PATIENCE};
+use crate::support::{eventually, Broker, TIMEOUT};
 
 /// Three batches of two records in `counted`; all read once; the group `readers` has committed
 /// offset 2, and somebody asked for a topic that is not there.
@@ -41,7 +41,7 @@ fn fetch(wire: &mut Wire) -> Bytes {
 pub fn commit_to(wire: &mut Wire, group: &str, topic: &str, offset: i64) {
     let find = FindCoordinatorRequest::default().with_key(text(group));
     let request = requests::commit(group, topic, [(0, offset)], "");
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
         wire.request(2, &find);
         let response = wire.request(7, &request);
@@ -61,10 +61,10 @@ pub fn open_transaction(broker: &Broker, id: &str, topic: &str) -> BaseProducer 
         .set("transaction.timeout.ms", "600000")
         .create()
         .unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     producer.send(BaseRecord::<(), str>::to(topic).payload("open")).unwrap();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     producer
 }
 

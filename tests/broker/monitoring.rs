@@ -14,7 +14,7 @@ use crate::hostile::{create, produce};
 use crate::metrics::{commit_to, scrape, used, value};
 use crate::support::http::get;
 use crate::support::wire::Wire;
-use crate::support::{eventually, Broker, PATIENCE};
+use crate::support::{eventually, Broker, TIMEOUT};
 
 fn json_of(broker: &Broker, line: &str) -> Value {
     let said = succeeds(broker.port(), &format!("{line} --output json"));
@@ -60,7 +60,7 @@ fn the_heaviest_client_is_named_as_text_and_the_others_are_summed() {
         .create()
         .unwrap();
     producer.send(BaseRecord::<(), [u8]>::to("counted").payload(&vec![7; 900_000])).unwrap();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     let text = scrape(&broker);
     let heavy = [r#"user="ANONYMOUS",client_id="a\"b\n\\u{1b}[2J""#];
     assert!(value(&text, "chronik_client_bytes_in_total", &heavy) > Some(900_000.0), "{text}");

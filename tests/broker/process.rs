@@ -7,7 +7,7 @@ use rdkafka::producer::{BaseRecord, Producer};
 use rustix::process::Signal;
 
 use crate::clients::{producer, read_all};
-use crate::support::{chronik, output, run, Broker, PATIENCE};
+use crate::support::{chronik, output, run, Broker, TIMEOUT};
 
 fn send(broker: &Broker, topic: &str, count: usize) {
     let producer = producer(&broker.address(), &[]);
@@ -16,7 +16,7 @@ fn send(broker: &Broker, topic: &str, count: usize) {
         let record = BaseRecord::<(), str>::to(topic).payload(&value);
         producer.send(record).map_err(|(error, _)| error).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
 }
 
 /// What [`send`] has written, sorted.

@@ -13,7 +13,7 @@ use rdkafka::producer::{BaseRecord, Producer};
 
 use crate::clients::producer;
 use crate::support::wire::{Wire, TIMEOUT_MS};
-use crate::support::{Broker, PATIENCE};
+use crate::support::{Broker, TIMEOUT};
 
 pub const TOPIC: &str = "again";
 
@@ -38,7 +38,7 @@ fn produce(broker: &Broker, life: &str, count: usize) -> Vec<String> {
         let record = BaseRecord::<(), str>::to(TOPIC).payload(value);
         producer.send(record).map_err(|(error, _)| error).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     values
 }
 
@@ -57,7 +57,7 @@ fn consumer(broker: &Broker) -> BaseConsumer {
 
 fn read(consumer: &BaseConsumer, broker: &Broker, expected: &[String]) {
     let mut values: Vec<String> = Vec::new();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while values.len() < expected.len() {
         assert!(Instant::now() < deadline, "got {values:?} of {expected:?}\n{}", broker.log());
         // Errors say that the broker or the topic is away for a moment.

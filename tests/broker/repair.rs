@@ -14,7 +14,7 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use crate::disks::Topic;
 use crate::support::http::get;
-use crate::support::{chronik, output, Broker, PATIENCE};
+use crate::support::{chronik, output, Broker, TIMEOUT};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const RECORDS: i64 = 12;
@@ -57,7 +57,7 @@ fn read(broker: &Broker, topic: &str, last: i64) -> Vec<i64> {
     let mut wanted = TopicPartitionList::new();
     wanted.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
     consumer.assign(&wanted).unwrap();
-    let (mut offsets, deadline) = (Vec::new(), Instant::now() + PATIENCE);
+    let (mut offsets, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
     while offsets.last() != Some(&last) {
         assert!(Instant::now() < deadline, "read {offsets:?}, and {last} does not come");
         if let Some(message) = consumer.poll(Duration::from_millis(100)) {
@@ -135,7 +135,7 @@ fn aborted_records_stay_hidden_when_the_state_file_or_a_marker_is_lost() {
         .set("linger.ms", "0")
         .create()
         .unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     let commits = |round: &i64| round % 30 == 0;
     for round in 0..=ROUNDS {
         producer.begin_transaction().unwrap();
@@ -144,8 +144,8 @@ fn aborted_records_stay_hidden_when_the_state_file_or_a_marker_is_lost() {
             producer.poll(Duration::from_millis(1));
         }
         match commits(&round) {
-            true => producer.commit_transaction(PATIENCE).unwrap(),
-            false => producer.abort_transaction(PATIENCE).unwrap(),
+            true => producer.commit_transaction(TIMEOUT).unwrap(),
+            false => producer.abort_transaction(TIMEOUT).unwrap(),
         }
     }
     drop(producer);

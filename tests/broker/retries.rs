@@ -16,7 +16,7 @@ use rdkafka::producer::{BaseRecord, Producer};
 use crate::clients::{producer, read_all};
 use crate::recreated::{create, delete, TOPIC};
 use crate::support::wire::Wire;
-use crate::support::{Broker, PATIENCE};
+use crate::support::{Broker, TIMEOUT};
 
 /// The relay waits until the test drops this.
 type Pause = Sender<()>;
@@ -86,10 +86,10 @@ fn librdkafka_reports_no_refused_batch_as_delivered() {
         producer.send(BaseRecord::to(TOPIC).key("key").payload(value)).unwrap();
     }
     for event in [delete, create] {
-        let _pause = pauses.recv_timeout(PATIENCE).expect("the relay has two batches");
+        let _pause = pauses.recv_timeout(TIMEOUT).expect("the relay has two batches");
         event(&broker);
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
 
     let reports = producer.context().0.lock().unwrap().clone();
     let read = read_all(&address.to_string(), TOPIC);

@@ -9,7 +9,7 @@ use requests::text;
 
 use crate::clients::{consumer, producer};
 use crate::support::wire::Wire;
-use crate::support::{Broker, PATIENCE};
+use crate::support::{Broker, TIMEOUT};
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::producer::{BaseRecord, Producer};
 use std::time::{Duration, Instant};
@@ -69,10 +69,10 @@ fn populate(broker: &Broker) {
         let record = BaseRecord::<(), str>::to(TOPIC).payload(&value);
         producer.send(record).map_err(|(error, _)| error).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     let consumer = consumer(&broker.address(), GROUP);
     consumer.subscribe(&[TOPIC]).unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !matches!(consumer.poll(Duration::from_millis(100)), Some(Ok(_))) {
         assert!(Instant::now() < deadline, "the group gets nothing");
     }

@@ -77,7 +77,7 @@ unsafe impl GlobalAlloc for Counting {
 static ALLOCATOR: Counting = Counting;
 
 const TOPIC: &str = "counted";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Record bytes of a request, however many records they are cut into.
 const PAYLOAD_BYTES: usize = 512_000;
 const ROUNDS: usize = 12;
@@ -106,7 +106,7 @@ fn start_node(directory: &std::path::Path) -> (uring::Running, u16) {
     };
     let launch = uring::Options { shards: Some(1), cpus: Some(Vec::new()) };
     let running = uring::launch(launch, main).expect("io_uring is there");
-    let port = heard.recv_timeout(PATIENCE).expect("the node is ready");
+    let port = heard.recv_timeout(TIMEOUT).expect("the node is ready");
     (running, port)
 }
 
@@ -178,7 +178,7 @@ fn a_produce_allocates_nothing_per_record_and_has_room_for_its_payload_twice() {
     let directory = tempfile::tempdir().expect("a folder");
     let (running, port) = start_node(directory.path());
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a limit");
     stream.set_nodelay(true).expect("an option");
     create(&mut stream);
     cost(&mut stream, 1, 100);

@@ -23,7 +23,7 @@ pub struct Broken(pub String);
 pub struct Settings {
     pub client_id: &'static str,
     /// How long the client waits for a connection or a response.
-    pub patience: Duration,
+    pub response_timeout: Duration,
     /// The time that the broker gets for a change.
     pub timeout_ms: i32,
 }
@@ -39,7 +39,7 @@ impl Connection {
     pub async fn open(shard: &Shard, address: SocketAddr, settings: Settings) -> Connection {
         loop {
             let connecting = Client::connect(shard, address, settings.client_id);
-            if let Ok(Ok(client)) = shard.timeout(settings.patience, connecting).await {
+            if let Ok(Ok(client)) = shard.timeout(settings.response_timeout, connecting).await {
                 return Connection { shard: shard.clone(), client, settings };
             }
             shard.sleep(Duration::from_millis(20)).await;
@@ -138,7 +138,7 @@ async fn in_time<T>(
     settings: Settings,
     response: impl Future<Output = Result<T, ClientError>>,
 ) -> Reply<T> {
-    match shard.timeout(settings.patience, response).await {
+    match shard.timeout(settings.response_timeout, response).await {
         Ok(response) => response.map_err(|error| Broken(error.to_string())),
         Err(_) => Err(Broken("no answer".to_owned())),
     }

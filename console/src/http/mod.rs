@@ -36,7 +36,7 @@ const SMALL_BYTES: usize = 64 << 10;
 /// For all longer ones of a shard. They are apart, so that a client that reads nothing stops no write.
 const BODIES_BYTES: usize = 16 << 20;
 const RESPONSES_BYTES: usize = 48 << 20;
-const BODY_PATIENCE: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Requests of a shard's connections that are being handled.
 const REQUESTS_MAX: usize = 2048;
 /// A request with a longer body counts as several, which bounds the memory of bodies below `SMALL_BYTES`.
@@ -196,7 +196,7 @@ pub(crate) async fn read(
         };
         body.read(max_bytes).await.map(|bytes| (bytes, charge))
     };
-    match console.shard().timeout(BODY_PATIENCE, reading).await {
+    match console.shard().timeout(BODY_TIMEOUT, reading).await {
         Ok(Ok(read)) => Ok(read),
         Ok(Err(BodyError::TooLarge)) => {
             let text = format!("The body has more than {max_bytes} bytes. Send less at once.");

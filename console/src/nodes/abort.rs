@@ -22,12 +22,12 @@ pub(crate) struct Abort {
 
 impl NodeRequest for Abort {
     const KIND: Kind = Kind::Abort;
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     type Response = ();
 
     async fn respond(self, console: &Console) -> Result<()> {
         let aborting = shards::api::transactions::abort(&console.broker, &self.id, self.started_ms);
-        let outcome = console.shard().timeout(Self::PATIENCE, aborting).await;
+        let outcome = console.shard().timeout(Self::TIMEOUT, aborting).await;
         outcome.unwrap_or(Err(ErrorCode::RequestTimedOut)).map_err(|code| match code {
             ErrorCode::InvalidTxnState => {
                 let text = "The transaction is not open any more, so nothing was aborted.";

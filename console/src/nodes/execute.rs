@@ -47,7 +47,7 @@ pub(crate) struct Execute {
 
 impl NodeRequest for Execute {
     const KIND: Kind = Kind::Kafka;
-    const PATIENCE: Duration = Duration::from_secs(15);
+    const TIMEOUT: Duration = Duration::from_secs(15);
     type Response = Bytes;
 
     fn is_bulky(&self) -> bool {
@@ -75,7 +75,7 @@ impl NodeRequest for Execute {
         let responding = shards::connections::respond(broker, request);
         // A Produce is charged at once, and requests beside it must see that.
         console.throttles.note(broker, &muted, &context);
-        let reply = console.shard().timeout(Self::PATIENCE, responding).await;
+        let reply = console.shard().timeout(Self::TIMEOUT, responding).await;
         console.throttles.note(broker, &muted, &context);
         match reply.map_err(|_| ErrorCode::RequestTimedOut)? {
             Response::Encoded(pieces) => Ok(pieces.concat().into()),

@@ -48,7 +48,7 @@ pub(crate) enum Kind {
 
 pub(crate) trait NodeRequest: Message + Default {
     const KIND: Kind;
-    const PATIENCE: Duration = Duration::from_secs(3);
+    const TIMEOUT: Duration = Duration::from_secs(3);
     type Response: Message + Default;
 
     /// Whether it or its response may be too long for an ordinary call.
@@ -81,7 +81,7 @@ pub(crate) async fn ask<Q: NodeRequest>(
         return Err(unprotected());
     }
     let body = Tagged::new(Q::KIND as u8, &request);
-    let response = call(console, node, body, request.is_bulky(), Q::PATIENCE).await?;
+    let response = call(console, node, body, request.is_bulky(), Q::TIMEOUT).await?;
     let decoded = match response.tag() {
         Some(0) => response.message().map(Ok),
         _ => response.message().map(Err),
@@ -104,7 +104,7 @@ async fn call(
     node: NodeId,
     body: Tagged,
     is_bulky: bool,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Tagged> {
     let nodes = console.broker.nodes();
     let network = nodes.network().filter(|_| nodes.is_alive(node));
@@ -112,9 +112,9 @@ async fn call(
     let (rpc, max) = if is_bulky { (BULK_CALL, BULK_CALLS_MAX) } else { (CALL, CALLS_MAX) };
     let new = || Rc::new(Semaphore::new(max));
     let slots = console.slots.0.borrow_mut().entry((node, is_bulky)).or_insert_with(new).clone();
-    let slot = console.shard().timeout(patience, slots.acquire(1)).await;
+    let slot = console.shard().timeout(timeout, slots.acquire(1)).await;
     let _slot = slot.map_err(|_| Error::busy())?;
-    let response = rpc.send(network, node, Place::Shard(META_SHARD), &body, patience).await;
+    let response = rpc.send(network, node, Place::Shard(META_SHARD), &body, timeout).await;
     response.map_err(|error| match error {
         RpcError::Transport(error) => failure(node, error),
         RpcError::Malformed(_) => Error::malformed_response(),

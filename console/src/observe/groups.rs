@@ -15,7 +15,7 @@ use shards::metadata::Image;
 use shards::shard::leader_calls::home_of;
 use shards::Broker;
 
-use super::positions::{self, Asked, PAGE_PATIENCE};
+use super::positions::{self, Asked, PAGE_TIMEOUT};
 use super::uncommitted::{unread, Uncommitted};
 use crate::error::Result;
 use crate::nodes::{Kind, NodeRequest};
@@ -36,7 +36,7 @@ const WATCHED_OFFSETS_MAX: usize = 100_000;
 const LISTED_MAX_BYTES: usize = 4 << 20;
 const GROUPS_AT_ONCE: usize = 16;
 /// How long a round waits for ages that need the bucket, or many reads.
-const ROUND_PATIENCE: Duration = Duration::from_secs(5);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Lags {
@@ -245,7 +245,7 @@ pub(super) async fn record(console: Console) {
         offsets = groups.iter().flat_map(|it| &it.offsets).map(|(_, it)| it.len()).sum();
         lags.is_incomplete.set(groups.len() > WATCHED_GROUPS_MAX || offsets > WATCHED_OFFSETS_MAX);
         groups.truncate(WATCHED_GROUPS_MAX);
-        let measured = measure(&console, &groups, ROUND_PATIENCE).await;
+        let measured = measure(&console, &groups, ROUND_TIMEOUT).await;
         let time_ms = console.shard().wall_ms();
         let mut yielder = Yielder::in_background(console.shard());
         for (group, topics) in groups.into_iter().zip(measured) {
@@ -267,7 +267,7 @@ pub(super) async fn record(console: Console) {
 }
 
 /// The lag of each group, by topic.
-async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> Vec<Vec<TopicLag>> {
+async fn measure(console: &Console, groups: &[Overview], timeout: Duration) -> Vec<Vec<TopicLag>> {
     let image = console.broker.image();
     let mut yielder = Yielder::in_background(console.shard());
     let (mut asked, mut spans) = (Vec::new(), Vec::<Range<usize>>::new());
@@ -277,7 +277,7 @@ async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> 
         spans.push(first..asked.len());
         yielder.steps(offsets.len()).await;
     }
-    let found = positions::with_ages(console, &asked, patience).await;
+    let found = positions::with_ages(console, &asked, timeout).await;
     let lag = |slot: usize| -> Lag {
         let records = found[slot].zip(asked[slot].offset).map(|(it, offset)| it.lag(offset));
         (records, found[slot].and_then(|it| it.age_ms))
@@ -348,7 +348,7 @@ impl NodeRequest for AboutGroup {
         let found = found.await.map_err(|_| ErrorCode::NotCoordinator)?;
         let found = found.ok_or(ErrorCode::GroupIdNotFound)?;
         let topics =
-            measure(console, std::slice::from_ref(&found.overview), PAGE_PATIENCE).await.concat();
+            measure(console, std::slice::from_ref(&found.overview), PAGE_TIMEOUT).await.concat();
         let mut lag_history = Vec::new();
         if let Some(watched) = console.observed.lags.groups.borrow_mut().get_mut(&self.id) {
             // The list then agrees with the page.

@@ -13,7 +13,7 @@ use crate::nodes::{self, Kind, NodeRequest};
 use crate::Console;
 
 /// How long a page waits for ages that need the bucket, or many reads.
-pub(crate) const PAGE_PATIENCE: Duration = Duration::from_millis(500);
+pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The responses in the order of the requests, and why some are missing.
 pub(crate) type Found = (Vec<Option<Position>>, Vec<Error>);
@@ -25,10 +25,10 @@ pub(crate) async fn at_leaders(console: &Console, asked: &[Asked]) -> Found {
 pub(crate) async fn with_ages(
     console: &Console,
     asked: &[Asked],
-    patience: Duration,
+    timeout: Duration,
 ) -> Vec<Option<Position>> {
     let ask = async |asked: Vec<Asked>| at_leaders(console, &asked).await.0;
-    positions::with_ages(console.shard(), asked, patience, ask).await
+    positions::with_ages(console.shard(), asked, timeout, ask).await
 }
 
 pub(crate) async fn at(

@@ -83,7 +83,7 @@ impl NodeRequest for AboutNode {
         let (groups, group_notes) = groups::summaries(console).await;
         // A disk that hangs must not hide the rest.
         let space =
-            console.shard().timeout(Self::PATIENCE / 3, broker.directories().least_space()).await;
+            console.shard().timeout(Self::TIMEOUT / 3, broker.directories().least_space()).await;
         let space = space.ok().and_then(|space| space.ok());
         let transactions = if self.with_transactions { transactions(broker).await } else { None };
         let allowances = broker.allowances().all().into_iter();

@@ -127,14 +127,14 @@ impl Connection {
     /// accepts no bytes for too long.
     async fn write(&self, parts: &mut Vec<Bytes>, mut stall: Stall<'_>) -> io::Result<bool> {
         let network = &self.network;
-        let patience = network.limits.stall_when_short.min(network.limits.write_stall);
+        let timeout = network.limits.stall_when_short.min(network.limits.write_stall);
         let [mut waited, mut stalled] = [Duration::ZERO; 2];
         loop {
-            let look = patience.min(match stall {
+            let look = timeout.min(match stall {
                 Stall::Release(_) if waited.is_zero() || network.memory.is_tight() => RELEASE_AFTER,
                 Stall::Release(_) | Stall::Linger { .. } => MEMORY_CHECK,
                 _ if waited < UNSHARE_AFTER => UNSHARE_AFTER,
-                _ => patience,
+                _ => timeout,
             });
             let before = length(parts);
             if let Ok(written) = self.shard.timeout(look, self.stream.write_all(parts)).await {
@@ -147,15 +147,13 @@ impl Connection {
                 Stall::Linger { held, .. } => match network.lingering.overdraw(held.bytes()) {
                     Some(_loan) => stall = Stall::Lingering { _loan },
                     // Even a client that keeps reading must not make others wait for long.
-                    None if waited >= patience && is_short => return Err(self.give_up()),
+                    None if waited >= timeout && is_short => return Err(self.give_up()),
                     None => {}
                 },
-                Stall::Lingering { .. } if stalled >= patience && network.lingering.free() == 0 => {
+                Stall::Lingering { .. } if stalled >= timeout && network.lingering.free() == 0 => {
                     return Err(self.give_up())
                 }
-                Stall::CloseIfShort if stalled >= patience && is_short => {
-                    return Err(self.give_up())
-                }
+                Stall::CloseIfShort if stalled >= timeout && is_short => return Err(self.give_up()),
                 Stall::Release(_) if !stalled.is_zero() && network.memory.is_tight() => {
                     return Ok(false)
                 }

@@ -176,8 +176,8 @@ pub(crate) struct Group {
     pub lane: Option<u8>,
     /// It has had entries since its last rest, or was told to campaign.
     pub is_active: bool,
-    /// Counts the calls of [`Group::be_patient`].
-    patient_ticks: u8,
+    /// Counts the calls of [`Group::extend_timeouts`].
+    extended_ticks: u8,
     /// The last entry at the previous tick of a leader.
     last_at_tick: u64,
     /// It exchanges no heartbeats and needs no ticks.
@@ -248,7 +248,7 @@ impl Group {
             is_unusual: true,
             lane: None,
             is_active: false,
-            patient_ticks: 0,
+            extended_ticks: 0,
             last_at_tick: u64::MAX,
             rests: false,
             rest: Rest::new(absences),

@@ -25,7 +25,7 @@ const CROWD: usize = 1024;
 /// Up to this many groups, heartbeats and elections are too cheap to keep an overload going.
 pub(crate) const FEW_GROUPS: usize = 128;
 /// The factor by which a timeout grows in an overload. It applies twice to idle groups.
-const PATIENCE: u8 = 4;
+const TIMEOUT_FACTOR: u8 = 4;
 
 #[derive(Default)]
 pub(super) struct Ticks {
@@ -33,8 +33,8 @@ pub(super) struct Ticks {
     lanes: [Lane; 2],
     /// See [`Driver::take_rested`].
     rested: BTreeSet<usize>,
-    /// See [`Driver::set_patient`].
-    is_patient: bool,
+    /// See [`Driver::set_extended_timeouts`].
+    extends_timeouts: bool,
     suspects_leaders: bool,
 }
 
@@ -70,18 +70,18 @@ impl Driver {
 
     /// Returns the cost.
     fn tick_group(&mut self, key: usize) -> usize {
-        let is_patient = self.ticks.is_patient || self.is_crowded();
+        let extends_timeouts = self.ticks.extends_timeouts || self.is_crowded();
         let has_many_idle = self.idle_awake_count() > FEW_GROUPS;
         let group = group_at(&mut self.members, key).filter(|group| group.lane.is_some());
         // A replica whose disk does not respond must not campaign: it could not lead.
         let Some(group) = group.filter(|group| !self.is_stalled || group.is_leader()) else {
             return SILENT_COST;
         };
-        if is_patient && !self.is_stalled {
-            let factor = |applies: bool| if applies { PATIENCE } else { 1 };
+        if extends_timeouts && !self.is_stalled {
+            let factor = |applies: bool| if applies { TIMEOUT_FACTOR } else { 1 };
             let with_leader = factor(!group.is_active) * factor(!self.ticks.suspects_leaders);
             // The last few elections may have split votes, and clients may wait for them.
-            group.be_patient(with_leader, factor(!group.is_active && has_many_idle));
+            group.extend_timeouts(with_leader, factor(!group.is_active && has_many_idle));
         }
         if !group.tick(&mut self.random) {
             return SILENT_COST;
@@ -133,9 +133,9 @@ impl Driver {
 
     /// Sets whether heartbeats may be late although this shard is not crowded, and whether
     /// some leaders are known to have failed although their nodes are up.
-    pub(crate) fn set_patient(&mut self, is_patient: bool, suspects_leaders: bool) {
+    pub(crate) fn set_extended_timeouts(&mut self, extends_timeouts: bool, suspects_leaders: bool) {
         self.ticks.suspects_leaders = suspects_leaders;
-        self.ticks.is_patient = is_patient;
+        self.ticks.extends_timeouts = extends_timeouts;
     }
 
     /// The groups that need ticks. In all others that have several replicas, nothing has happened for a

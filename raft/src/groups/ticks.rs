@@ -11,13 +11,13 @@ use super::{run, Groups, Inner};
 use crate::driver::{FEW_GROUPS, TICK_SLOTS};
 
 /// How long timeouts stay longer after the last sign of an overload.
-const PATIENT_FOR: Duration = Duration::from_secs(5);
+const EXTENDED_TIMEOUTS_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Overload {
     /// See [`Groups::take_overload`].
     is_own: Cell<bool>,
-    patient_until: Cell<Instant>,
+    extended_until: Cell<Instant>,
     suspects_until: Cell<Instant>,
 }
 
@@ -43,12 +43,12 @@ pub(super) async fn follow(inner: Rc<Inner>) {
             let is_overloaded = is_starved || driver.is_crowded();
             if is_overloaded {
                 inner.overload.is_own.set(true);
-                inner.overload.patient_until.set(now + PATIENT_FOR);
+                inner.overload.extended_until.set(now + EXTENDED_TIMEOUTS_FOR);
             }
             // The messages of the last step get time before the next step adds more.
             relief = if is_overloaded { (2 * late).min(inner.tick) } else { Duration::ZERO };
-            driver.set_patient(
-                now < inner.overload.patient_until.get(),
+            driver.set_extended_timeouts(
+                now < inner.overload.extended_until.get(),
                 now < inner.overload.suspects_until.get(),
             );
             driver.set_stalled(is_stalled);
@@ -66,12 +66,12 @@ impl Groups {
     }
 
     pub fn note_overload(&self) {
-        self.inner.overload.patient_until.set(self.inner.shard.now() + PATIENT_FOR);
+        self.inner.overload.extended_until.set(self.inner.shard.now() + EXTENDED_TIMEOUTS_FOR);
     }
 
     /// A shard of another node hangs, or replicas there have gone offline.
     pub fn suspect_leaders(&self) {
-        self.inner.overload.suspects_until.set(self.inner.shard.now() + 2 * PATIENT_FOR);
+        self.inner.overload.suspects_until.set(self.inner.shard.now() + 2 * EXTENDED_TIMEOUTS_FOR);
     }
 
     /// How many groups are awake, but not [active](Groups::active).

@@ -128,22 +128,22 @@ mod tests {
             let stream = shard.connect(address).await.expect("connect");
             let (mut peer, _) = listener.accept().expect("accept");
             // These reads block the shard, so its ring sends nothing meanwhile.
-            let mut arrives = |len, patience| {
-                peer.set_read_timeout(Some(patience)).expect("timeout");
+            let mut arrives = |len, timeout| {
+                peer.set_read_timeout(Some(timeout)).expect("timeout");
                 peer.read_exact(&mut vec![0; len]).is_ok()
             };
-            let (brief, patient) = (Duration::from_millis(20), Duration::from_secs(30));
+            let (brief, long_timeout) = (Duration::from_millis(20), Duration::from_secs(30));
             stream.defer_short_writes();
             stream
                 .write_all(&mut vec![vec![1; DEFERRED_MAX_BYTES + 1].into()])
                 .await
                 .expect("write");
-            assert!(arrives(DEFERRED_MAX_BYTES + 1, patient));
+            assert!(arrives(DEFERRED_MAX_BYTES + 1, long_timeout));
             if ring(&shard).can_receive_and_send() {
                 stream.write_all(&mut vec![vec![2].into()]).await.expect("write");
                 assert!(!arrives(1, brief));
                 ring(&shard).turn();
-                assert!(arrives(1, patient));
+                assert!(arrives(1, long_timeout));
             }
         });
     }

@@ -114,7 +114,7 @@ conform!(
 );
 
 /// For whatever must happen.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn direct() -> FileOptions {
     FileOptions::READ_WRITE_DIRECT
@@ -478,7 +478,7 @@ async fn streams_end_and_hang_up(shard: Shard, _: PathBuf) {
     assert!(!hangup.is_finished());
     drop(client);
     shard
-        .timeout(PATIENCE, hangup)
+        .timeout(TIMEOUT, hangup)
         .await
         .expect("the end of the connection is noticed despite unread data");
     let mut buffer = read_exactly(&server, 6).await;
@@ -549,7 +549,7 @@ async fn a_detached_stream_is_adopted_again(shard: Shard, _: PathBuf) {
     // A connection that is dropped before it is adopted is closed.
     drop(server.detach().expect("detach"));
     let end = client.read_into(&mut nothing);
-    let end = shard.timeout(PATIENCE, end).await.expect("the end is seen");
+    let end = shard.timeout(TIMEOUT, end).await.expect("the end is seen");
     assert_eq!(end.expect("end"), 0);
 }
 
@@ -572,7 +572,7 @@ async fn a_dropped_read_loses_nothing(shard: Shard, _: PathBuf) {
             server.read_into(&mut first).await.expect("read");
         }
         let server = shard.adopt(server.detach().expect("detach"));
-        let rest = shard.timeout(PATIENCE, read_exactly(&server, 4)).await.expect("all arrives");
+        let rest = shard.timeout(TIMEOUT, read_exactly(&server, 4)).await.expect("all arrives");
         assert_eq!([first, rest].concat(), b"hello!");
     }
 }
@@ -583,7 +583,7 @@ fn numbered(position: usize, len: usize) -> Vec<Bytes> {
 }
 
 async fn expect_numbered(shard: &Shard, stream: &Stream, len: usize) {
-    let read = shard.timeout(PATIENCE, read_exactly(stream, len)).await.expect("all arrives");
+    let read = shard.timeout(TIMEOUT, read_exactly(stream, len)).await.expect("all arrives");
     assert!(read == numbered(0, len)[0], "the bytes differ");
 }
 

@@ -14,7 +14,7 @@ use crate::format::{Kind, Manifest, PartitionState, Reference, Summary};
 use crate::{history, Catalog, Error, Store};
 
 /// For the list of a whole directory.
-const LIST_PATIENCE: Duration = Duration::from_secs(1800);
+const LIST_TIMEOUT: Duration = Duration::from_secs(1800);
 const MANIFESTS_AT_ONCE: usize = 4;
 const COLLECTED: [Kind; 4] = [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::Metadata];
 
@@ -68,7 +68,7 @@ pub async fn collect(store: &Store, newest: &Catalog) -> Result<usize, Error> {
     for directory in COLLECTED.map(Kind::directory) {
         let is_garbage = |(born, id)| born < oldest && !needed.contains(&id);
         let mut garbage = Vec::new();
-        for some in store.list(directory, "", LIST_PATIENCE).await?.chunks(1024) {
+        for some in store.list(directory, "", LIST_TIMEOUT).await?.chunks(1024) {
             let names =
                 some.iter().filter(|name| Reference::parse_name(name).is_some_and(is_garbage));
             garbage.extend(names.map(|name| format!("{directory}/{name}")));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::{Error, Store};
 
 const DIRECTORY: &str = "heartbeats";
-const LIST_PATIENCE: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn write(store: &Store) -> Result<(), Error> {
     let name = format!("{:016x}{:016x}", store.shard().wall_ms(), store.shard().random());
@@ -23,7 +23,7 @@ pub async fn write(store: &Store) -> Result<(), Error> {
 
 /// The result changes with each heartbeat.
 pub async fn read(store: &Store) -> Result<Vec<String>, Error> {
-    let mut names = store.list(DIRECTORY, "", LIST_PATIENCE).await?;
+    let mut names = store.list(DIRECTORY, "", LIST_TIMEOUT).await?;
     names.sort();
     Ok(names)
 }

@@ -38,11 +38,11 @@ pub(crate) async fn numbers_in(
     directory: &str,
     first: u64,
 ) -> Result<Vec<u64>, Error> {
-    let (after, patience) = match first {
+    let (after, timeout) = match first {
         0 => (String::new(), LONG_LIST),
         _ => (format!("{:020}", first - 1), SHORT_LIST),
     };
-    let names = store.list(directory, &after, patience).await?;
+    let names = store.list(directory, &after, timeout).await?;
     let mut numbers: Vec<u64> =
         names.iter().filter(|it| it.len() == 20).filter_map(|it| it.parse().ok()).collect();
     numbers.sort_unstable();

@@ -17,11 +17,11 @@ use crate::{Error, Object};
 const REQUESTS_MAX: u64 = 32;
 /// A request may stand still this long. Socket buffers hide the progress of a very slow link, so the limit doubles when
 /// an upload that has begun exceeds it.
-const PATIENCE: Duration = Duration::from_secs(10);
-const PATIENCE_MAX: Duration = Duration::from_secs(160);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT_MAX: Duration = Duration::from_secs(160);
 const PROGRESS_CHECK: Duration = Duration::from_secs(1);
 /// S3 can take minutes for one page if it passes many delete markers. It gets this long while it responds to other requests.
-const PAGE_PATIENCE: Duration = Duration::from_secs(1800);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(1800);
 /// How long a page may take before such another request is sent.
 const PAGE_CHECK: Duration = Duration::from_secs(2);
 /// A store that reports no progress gets a second more for each so many bytes.
@@ -70,16 +70,16 @@ struct Inner {
     objects: Arc<dyn Objects>,
     slots: Semaphore,
     stats: Cell<StoreStats>,
-    upload_patience: Cell<Duration>,
+    upload_timeout: Cell<Duration>,
     ahead_bytes: Cell<u64>,
 }
 
 impl Store {
     pub fn new(shard: &Shard, objects: Arc<dyn Objects>) -> Store {
         let (shard, slots) = (shard.clone(), Semaphore::new(REQUESTS_MAX));
-        let (stats, upload_patience) = (Cell::default(), Cell::new(PATIENCE));
+        let (stats, upload_timeout) = (Cell::default(), Cell::new(TIMEOUT));
         let ahead_bytes = Cell::new(AHEAD_MAX_BYTES);
-        let inner = Inner { shard, objects, slots, stats, upload_patience, ahead_bytes };
+        let inner = Inner { shard, objects, slots, stats, upload_timeout, ahead_bytes };
         Store(Rc::new(inner), RETRY_TIME)
     }
 
@@ -173,7 +173,7 @@ impl Store {
             objects.create(self.shard(), &key, vec![Bytes::from_static(b"second")])
         };
         let attempt = async || {
-            match self.request(Operation::Create, PATIENCE, second).await {
+            match self.request(Operation::Create, TIMEOUT, second).await {
             Ok(()) => Err(Error::Refused(
                 "the store overwrites objects in spite of `If-None-Match: *`, so two clusters could destroy each \
                  other's backup: use a store that supports conditional writes"
@@ -204,7 +204,7 @@ impl Store {
         let bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
         let attempt = async || {
             let create = |objects: &dyn Objects| objects.create(self.shard(), key, pieces.clone());
-            match self.request(Operation::Create, patience(bytes), create).await {
+            match self.request(Operation::Create, timeout(bytes), create).await {
                 Ok(()) => Ok(true),
                 // That may be an earlier attempt whose response was lost.
                 Err(ObjectError::Exists) => self.begins_with(key, &pieces[0]).await,
@@ -236,8 +236,7 @@ impl Store {
     ) -> Result<T, Error> {
         let attempt = async || {
             let read = |objects: &dyn Objects| objects.read(self.shard(), key, range.clone());
-            let bytes =
-                self.request(Operation::Read, patience(range.end - range.start), read).await;
+            let bytes = self.request(Operation::Read, timeout(range.end - range.start), read).await;
             let bytes = bytes.map_err(|error| Error::of_request(key, error))?;
             self.count(|stats| stats.downloaded_bytes += bytes.len() as u64);
             check(bytes).map_err(|fault| {
@@ -248,14 +247,14 @@ impl Store {
         self.retry(attempt).await
     }
 
-    /// All names after `after`. `patience` is for a store that reports no progress.
+    /// All names after `after`. `timeout` is for a store that reports no progress.
     pub(crate) async fn list(
         &self,
         directory: &str,
         after: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Vec<String>, Error> {
-        self.list_until(directory, after, patience, |_| false).await
+        self.list_until(directory, after, timeout, |_| false).await
     }
 
     /// The same, but it ends after the first page with a name that `suffices`. A failure repeats only its page.
@@ -263,12 +262,12 @@ impl Store {
         &self,
         directory: &str,
         after: &str,
-        patience: Duration,
+        timeout: Duration,
         suffices: impl Fn(&str) -> bool,
     ) -> Result<Vec<String>, Error> {
         let (mut all, mut token, mut store) = (Vec::new(), None, self.clone());
         loop {
-            let (names, next) = store.page(directory, after, token.as_deref(), patience).await?;
+            let (names, next) = store.page(directory, after, token.as_deref(), timeout).await?;
             token = next.filter(|_| !names.iter().any(|name| suffices(name)));
             all.extend(names);
             if token.is_none() {
@@ -278,26 +277,26 @@ impl Store {
         }
     }
 
-    /// Only the last attempts have all of `patience`, so that a lost request does not cost that long.
+    /// Only the last attempts have all of `timeout`, so that a lost request does not cost that long.
     async fn page(
         &self,
         directory: &str,
         after: &str,
         token: Option<&str>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(Vec<String>, Option<String>), Error> {
         let left = Cell::new(ATTEMPTS);
         let list = |objects: &dyn Objects| objects.list_page(self.shard(), directory, after, token);
         let attempt = async || {
             left.set(left.get().saturating_sub(1));
             let page = if self.0.objects.reporting_to(&ObjectProgress::default()).is_some() {
-                let slow = self.request_within(Operation::List, PAGE_PATIENCE, PAGE_PATIENCE, list);
+                let slow = self.request_within(Operation::List, PAGE_TIMEOUT, PAGE_TIMEOUT, list);
                 let (Either::Left(page) | Either::Right(page)) =
                     rt::either(slow, self.hedge(list)).await;
                 page
             } else {
-                let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
-                self.request(Operation::List, patience, list).await
+                let timeout = TIMEOUT.max(timeout / 3_u32.pow(left.get()));
+                self.request(Operation::List, timeout, list).await
             };
             page.map_err(|error| Error::of_request(directory, error))
         };
@@ -311,14 +310,14 @@ impl Store {
     ) -> Result<T, ObjectError> {
         let probe = |objects: &dyn Objects| objects.read(self.shard(), "probes/absent", 0..1);
         loop {
-            let due = self.shard().now() + PATIENCE;
+            let due = self.shard().now() + TIMEOUT;
             self.shard().sleep(PAGE_CHECK).await;
-            let read = self.request(Operation::Read, PATIENCE, probe).await.err();
-            if read == Some(silent(PATIENCE)) {
-                return Err(silent(PATIENCE));
+            let read = self.request(Operation::Read, TIMEOUT, probe).await.err();
+            if read == Some(silent(TIMEOUT)) {
+                return Err(silent(TIMEOUT));
             }
             self.shard().sleep_until(due).await;
-            let page = self.request(Operation::List, PATIENCE, &list).await;
+            let page = self.request(Operation::List, TIMEOUT, &list).await;
             if page.is_ok()
                 || matches!(read, Some(ObjectError::Failed(_) | ObjectError::Refused(_)))
             {
@@ -331,7 +330,7 @@ impl Store {
         for some in keys.chunks(DELETED_AT_ONCE) {
             let attempt = async || {
                 let delete = |objects: &dyn Objects| objects.delete(self.shard(), some.to_vec());
-                let deleted = self.request(Operation::Delete, 6 * PATIENCE, delete).await;
+                let deleted = self.request(Operation::Delete, 6 * TIMEOUT, delete).await;
                 deleted.map_err(|error| Error::of_request(&some[0], error))
             };
             self.retry(attempt).await?;
@@ -359,32 +358,32 @@ impl Store {
         }
     }
 
-    /// `blind_patience` limits the whole request if the store reports no progress.
+    /// `blind_timeout` limits the whole request if the store reports no progress.
     async fn request<T>(
         &self,
         operation: Operation,
-        blind_patience: Duration,
+        blind_timeout: Duration,
         start: impl FnOnce(&dyn Objects) -> ObjectRequest<T>,
     ) -> Result<T, ObjectError> {
-        self.request_within(operation, PATIENCE, blind_patience, start).await
+        self.request_within(operation, TIMEOUT, blind_timeout, start).await
     }
 
-    /// The same for a request that may stand still for `patience`.
+    /// The same for a request that may stand still for `timeout`.
     async fn request_within<T>(
         &self,
         operation: Operation,
-        patience: Duration,
-        blind_patience: Duration,
+        timeout: Duration,
+        blind_timeout: Duration,
         start: impl FnOnce(&dyn Objects) -> ObjectRequest<T>,
     ) -> Result<T, ObjectError> {
         let _slot = self.0.slots.acquire(1).await;
         self.count(|stats| stats.requests[operation as usize] += 1);
         let progress = ObjectProgress::default();
         let outcome = match self.0.objects.reporting_to(&progress) {
-            Some(objects) => self.watch(operation, patience, start(&*objects), &progress).await,
+            Some(objects) => self.watch(operation, timeout, start(&*objects), &progress).await,
             None => {
-                let request = self.shard().timeout(blind_patience, start(&*self.0.objects));
-                request.await.unwrap_or_else(|_| Err(silent(blind_patience)))
+                let request = self.shard().timeout(blind_timeout, start(&*self.0.objects));
+                request.await.unwrap_or_else(|_| Err(silent(blind_timeout)))
             }
         };
         if matches!(outcome, Err(ObjectError::Failed(_) | ObjectError::Refused(_))) {
@@ -398,7 +397,7 @@ impl Store {
     async fn watch<T>(
         &self,
         operation: Operation,
-        patience: Duration,
+        timeout: Duration,
         mut request: ObjectRequest<T>,
         progress: &ObjectProgress,
     ) -> Result<T, ObjectError> {
@@ -408,23 +407,23 @@ impl Store {
             let outcome = self.shard().timeout(PROGRESS_CHECK, &mut request).await;
             let is_sending = operation == Operation::Create && progress.steps() > 0;
             // As of now, so that the first upload that exceeds it saves the others.
-            let shared = self.0.upload_patience.get();
+            let shared = self.0.upload_timeout.get();
             if let Ok(outcome) = outcome {
                 if is_sending && outcome.is_ok() && longest < shared / 4 {
-                    self.0.upload_patience.set(PATIENCE.max(shared / 2));
+                    self.0.upload_timeout.set(TIMEOUT.max(shared / 2));
                 }
                 return outcome;
             }
             let has_moved = std::mem::replace(&mut steps, progress.steps()) != steps;
             still = if has_moved { Duration::ZERO } else { still + PROGRESS_CHECK };
             (elapsed, longest) = (elapsed + PROGRESS_CHECK, longest.max(still));
-            let patience =
-                if is_sending { (elapsed - still).clamp(shared, PATIENCE_MAX) } else { patience };
-            if still >= patience {
+            let timeout =
+                if is_sending { (elapsed - still).clamp(shared, TIMEOUT_MAX) } else { timeout };
+            if still >= timeout {
                 if is_sending {
-                    self.0.upload_patience.set(PATIENCE_MAX.min(2 * patience));
+                    self.0.upload_timeout.set(TIMEOUT_MAX.min(2 * timeout));
                 }
-                return Err(silent(patience));
+                return Err(silent(timeout));
             }
         }
     }
@@ -436,10 +435,10 @@ impl Store {
     }
 }
 
-fn patience(bytes: u64) -> Duration {
-    PATIENCE + Duration::from_secs(bytes / SLOWEST_BYTES_PER_S)
+fn timeout(bytes: u64) -> Duration {
+    TIMEOUT + Duration::from_secs(bytes / SLOWEST_BYTES_PER_S)
 }
 
-fn silent(patience: Duration) -> ObjectError {
-    ObjectError::Failed(format!("no response within {} s", patience.as_secs()))
+fn silent(timeout: Duration) -> ObjectError {
+    ObjectError::Failed(format!("no response within {} s", timeout.as_secs()))
 }

@@ -47,10 +47,10 @@ pub(crate) async fn ask_all<Q, R>(
     broker: &Broker,
     rpc: &Rpc<Q, R>,
     request: &Q,
-    patience: Duration,
+    timeout: Duration,
 ) -> Vec<(NodeId, Option<R>)> {
     let mut nodes = Vec::from_iter(broker.image().brokers().map(|it| it.id));
     nodes.retain(|node| broker.nodes().is_alive(*node));
-    let one = async |node| (node, rpc.send_to_node(broker, node, request, patience).await);
+    let one = async |node| (node, rpc.send_to_node(broker, node, request, timeout).await);
     rt::join_all(nodes.into_iter().map(one)).await
 }

@@ -23,7 +23,7 @@ use shards::Broker;
 use crate::calls;
 
 /// The creation of a link asks the source several times.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A status and its text.
 pub(crate) type Refusal = (u16, String);
@@ -67,7 +67,7 @@ async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpResp
             Some(_) => broker.leadership(META_GROUP).leader.ok_or_else(silent)?,
             None => broker.node_id(),
         };
-        let response = calls::ORDER.send_to_node(broker, controller, &order, PATIENCE).await;
+        let response = calls::ORDER.send_to_node(broker, controller, &order, TIMEOUT).await;
         response.unwrap_or_else(|| Err::<String, Refusal>(silent()))
     };
     match asking.await {

@@ -19,7 +19,7 @@ use shards::metadata::TopicId;
 use shards::Broker;
 
 /// For all requests but Fetch.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 const LOGIN_BACKOFF: Duration = Duration::from_secs(3);
 /// Of the text of an error, parts of which come from the source.
 const TEXT_MAX_CHARS: usize = 500;
@@ -157,8 +157,8 @@ impl Source {
         &self,
         asking: impl std::future::Future<Output = Result<T, Error>>,
     ) -> Result<T, String> {
-        let silent = |_| format!("the source does not respond within {} s", PATIENCE.as_secs());
-        let outcome = self.broker.shard().timeout(PATIENCE, asking).await.map_err(silent)?;
+        let silent = |_| format!("the source does not respond within {} s", TIMEOUT.as_secs());
+        let outcome = self.broker.shard().timeout(TIMEOUT, asking).await.map_err(silent)?;
         outcome.map_err(|error| self.explain(&error))
     }
 

@@ -30,7 +30,7 @@ use crate::validation::guarded;
 use crate::{Registry, TOPIC};
 
 pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
-const CHANGE_PATIENCE: Duration = Duration::from_secs(20);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
 /// What a turn at the leader needs besides the time of the last attempt.
 const TURN_MARGIN: Duration = Duration::from_millis(50);
@@ -137,11 +137,11 @@ impl Service {
     }
 
     /// Learns the schemas that were registered until now, and waits for that at most so long.
-    pub async fn refresh(&self, patience: Duration) {
+    pub async fn refresh(&self, timeout: Duration) {
         let (own, (sender, receiver)) = (self.clone(), rt::oneshot());
         let catching_up = async move { sender.send(own.catch_up().await.is_ok()) };
         self.broker.shard().spawn(catching_up).detach();
-        let _ = self.broker.shard().timeout(patience, receiver).await;
+        let _ = self.broker.shard().timeout(timeout, receiver).await;
     }
 
     /// Keeps the state warm, so that known ids are served without a leader, and notes what is wrong.
@@ -309,11 +309,11 @@ impl Service {
         (request, what): (&Request, String),
     ) -> Result<Bytes> {
         let (broker, shard) = (&self.broker, self.broker.shard());
-        let (until, mut response) = (shard.now() + CHANGE_PATIENCE, None);
+        let (until, mut response) = (shard.now() + CHANGE_TIMEOUT, None);
         let mut failure = Code::Timeout
             .because("The change has timed out, and may still take effect. Try again.");
         let _turn = shard
-            .timeout(CHANGE_PATIENCE, self.local.changes.acquire(1))
+            .timeout(CHANGE_TIMEOUT, self.local.changes.acquire(1))
             .await
             .map_err(|_| failure.clone())?;
         while shard.now() < until {
@@ -356,7 +356,7 @@ impl Service {
                     entry.discard();
                     failure =
                         Code::Unavailable.because(format!("{TOPIC} takes no records: {why}."));
-                    shard.sleep(CHANGE_PATIENCE / 50).await;
+                    shard.sleep(CHANGE_TIMEOUT / 50).await;
                 }
                 Appended::Unknown if matches!(route.kind, Kind::Change { is_repeatable: true }) => {
                 }

@@ -54,7 +54,7 @@ impl AskError {
 }
 
 impl Network {
-    /// Sends a request to the node at `HOST:PORT` and waits at most `patience` for the response.
+    /// Sends a request to the node at `HOST:PORT` and waits at most `timeout` for the response.
     ///
     /// # Panics
     /// If the request is longer than [`FOUNDING_MAX_BYTES`].
@@ -62,19 +62,19 @@ impl Network {
         &self,
         address: &str,
         request: Bytes,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Reply, AskError> {
         assert!(request.len() <= FOUNDING_MAX_BYTES, "a request of {} bytes", request.len());
-        let asking = self.exchange(address, request, patience);
-        let asked = self.inner.shard.timeout(patience, asking).await;
-        asked.unwrap_or(Err(AskError::Timeout(patience)))
+        let asking = self.exchange(address, request, timeout);
+        let asked = self.inner.shard.timeout(timeout, asking).await;
+        asked.unwrap_or(Err(AskError::Timeout(timeout)))
     }
 
     async fn exchange(
         &self,
         address: &str,
         query: Bytes,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Reply, AskError> {
         let net = &self.inner;
         let (wire, reply) = match net.dial(address, 0, Destination::ANY_NODE).await {
@@ -88,17 +88,17 @@ impl Network {
             }
         };
         add(&net.stats.connected, 1);
-        let patience_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+        let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         let mut batch = Batch::default();
-        let request = Request { id: 1, patience_ms, kind: 0, body: query };
+        let request = Request { id: 1, timeout_ms, kind: 0, body: query };
         batch.push(Kind::Request, &request.encode());
         net.stats.sent(Purpose::Founding, batch.frames(), batch.bytes());
         let lost = |ended: Ended| AskError::Lost(ended.to_string());
-        let written = wire.write_all(&net.shard, &mut batch.take(), patience).await;
+        let written = wire.write_all(&net.shard, &mut batch.take(), timeout).await;
         written.map_err(|error| lost(error.into()))?;
         let mut reader = Reader::new();
         let limit = |kind| max_bytes(&net.config.limits, Purpose::Founding, kind);
-        let (kind, frame) = reader.next(&net.shard, &wire, patience, limit).await.map_err(lost)?;
+        let (kind, frame) = reader.next(&net.shard, &wire, timeout, limit).await.map_err(lost)?;
         let body = frame.body();
         net.stats.received(Purpose::Founding, body.len());
         let response = match kind {
@@ -107,7 +107,7 @@ impl Network {
         };
         match response.map_err(|error| lost(error.into()))? {
             Response { status: Status::Ok, body, .. } => Ok(Reply { peer: reply.identity, body }),
-            Response { status: Status::Late, .. } => Err(AskError::Timeout(patience)),
+            Response { status: Status::Late, .. } => Err(AskError::Timeout(timeout)),
             Response { .. } => Err(AskError::Refused),
         }
     }

@@ -45,8 +45,8 @@ pub enum CallError {
     #[error("the connection to node {0} was closed before the response arrived")]
     Lost(NodeId),
     /// The request may have been executed, unless `unsent`.
-    #[error("node {node} did not respond within {patience:?}")]
-    Timeout { node: NodeId, patience: Duration, unsent: bool },
+    #[error("node {node} did not respond within {timeout:?}")]
+    Timeout { node: NodeId, timeout: Duration, unsent: bool },
     /// The request was executed, but its response is too long.
     #[error("the response of node {0} is too long")]
     LongResponse(NodeId),
@@ -145,20 +145,19 @@ impl Drop for Pending {
 }
 
 impl Network {
-    /// Sends a request to another node and waits at most `patience` for the response.
+    /// Sends a request to another node and waits at most `timeout` for the response.
     pub async fn call(
         &self,
         node: NodeId,
         place: Place,
         kind: u16,
         body: Bytes,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let call = async move |network: Network| {
-            network.call_here(node, place, kind, body, patience).await
-        };
+        let call =
+            async move |network: Network| network.call_here(node, place, kind, body, timeout).await;
         match self.inner.relay_of_call(node, place) {
-            Some(relay) => Box::pin(self.inner.call_on(relay, (node, patience), call)).await,
+            Some(relay) => Box::pin(self.inner.call_on(relay, (node, timeout), call)).await,
             None => call(self.clone()).await,
         }
     }
@@ -169,7 +168,7 @@ impl Network {
         place: Place,
         kind: u16,
         body: Bytes,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
         let (purpose, max_bytes) = match kind {
             BULK_KINDS.. => (Purpose::Bulk, BULK_MAX_BYTES),
@@ -179,21 +178,21 @@ impl Network {
             return Err(CallError::Long(body.len(), max_bytes));
         }
         let net = &self.inner;
-        let deadline = net.shard.now() + patience;
-        let link = match net.shard.timeout(patience, net.call_link(node, place, purpose)).await {
+        let deadline = net.shard.now() + timeout;
+        let link = match net.shard.timeout(timeout, net.call_link(node, place, purpose)).await {
             Ok(link) => link?,
-            Err(rt::Elapsed) => return Err(CallError::Timeout { node, patience, unsent: true }),
+            Err(rt::Elapsed) => return Err(CallError::Timeout { node, timeout, unsent: true }),
         };
         let Ok(_slot) = net.shard.timeout_at(deadline, link.calls.slots.acquire(1)).await else {
-            return Err(CallError::Timeout { node, patience, unsent: true });
+            return Err(CallError::Timeout { node, timeout, unsent: true });
         };
         let id = net.next_call();
         let (sender, reply) = oneshot::oneshot();
         link.calls.waiting.borrow_mut().insert(id, Waiting { is_sent: false, sender });
         let pending = Pending { link: Rc::clone(&link), id };
         let left = deadline.saturating_since(net.shard.now());
-        let patience_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
-        let request = Request { id, patience_ms, kind, body }.encode();
+        let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+        let request = Request { id, timeout_ms, kind, body }.encode();
         let frame = QueuedFrame::new(Kind::Request, request, Sender::Call(id));
         let exchange = async {
             link.outbox().push_when_room(frame).await;
@@ -202,12 +201,12 @@ impl Network {
         match net.shard.timeout(left, exchange).await {
             Err(rt::Elapsed) => {
                 let unsent = pending.withdraw();
-                Err(CallError::Timeout { node, patience, unsent })
+                Err(CallError::Timeout { node, timeout, unsent })
             }
             Ok(Ok(Outcome::Response(response))) => match response.status {
                 Status::Ok => Ok(response.body),
                 Status::Refused => Err(CallError::Refused(node)),
-                Status::Late => Err(CallError::Timeout { node, patience, unsent: false }),
+                Status::Late => Err(CallError::Timeout { node, timeout, unsent: false }),
                 Status::Long => Err(CallError::LongResponse(node)),
             },
             Ok(Ok(Outcome::Unsent)) => Err(CallError::Unreachable(node)),

@@ -28,8 +28,8 @@ pub enum ConnectError {
     Resolve { address: String, error: io::Error },
     #[error("{0}")]
     Connect(io::Error),
-    #[error("{address} did not respond within {patience:?}")]
-    Timeout { address: SocketAddr, patience: Duration },
+    #[error("{address} did not respond within {timeout:?}")]
+    Timeout { address: SocketAddr, timeout: Duration },
     /// By the other node, or by this one if another node than the one that is meant has responded.
     #[error("{reason}")]
     Refused { refusal: Refusal, peer: Box<Identity>, reason: String },
@@ -141,16 +141,16 @@ impl Inner {
         destination: Destination,
     ) -> Result<(Wire, Response), ConnectError> {
         let (shard, limits) = (&self.shard, &self.config.limits);
-        let patience = limits.connect;
-        let stream = match shard.timeout(patience, shard.connect(address)).await {
+        let timeout = limits.connect;
+        let stream = match shard.timeout(timeout, shard.connect(address)).await {
             Ok(connected) => connected.map_err(ConnectError::Connect)?,
-            Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
+            Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, timeout }),
         };
-        let patience = limits.handshake;
+        let timeout = limits.handshake;
         let securing = Wire::connected(stream, &self.config, destination.tests_tls);
-        let wire = match shard.timeout(patience, securing).await {
+        let wire = match shard.timeout(timeout, securing).await {
             Ok(wire) => wire.map_err(|error| ConnectError::Tls { address, error })?,
-            Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
+            Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, timeout }),
         };
         let deadline = shard.now() + limits.handshake;
         let response = self.greet(&wire, address, deadline, destination).await?;
@@ -185,11 +185,11 @@ impl Inner {
                 .await?;
             read_handshake(wire, Message::Response, &mut buffer).await
         };
-        let patience = deadline.saturating_since(self.shard.now());
+        let timeout = deadline.saturating_since(self.shard.now());
         let cut = |error| ConnectError::Cut { address, error };
         let stranger = |stranger| ConnectError::Stranger { address, stranger };
-        match self.shard.timeout(patience, exchange).await {
-            Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
+        match self.shard.timeout(timeout, exchange).await {
+            Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, timeout }),
             Ok(Err(_)) if buffer == TLS_IS_REQUIRED => {
                 let error = io::Error::other(
                     "it requires TLS, and this node connects in plaintext; either this node lacks \

@@ -16,7 +16,7 @@ use crate::network::Network;
 use crate::refusal::Stranger;
 
 /// For a connection, and for the handshake of nodes.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// A server with one thread may be busy with earlier handshakes, until this node gives them up.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(3);
 /// The most addresses of one name that are tried.
@@ -64,7 +64,7 @@ impl Network {
             }
             // A node that has only been slow must not get requests about which it would warn.
             let to = Destination::ANY_NODE;
-            return match net.shard.timeout(PATIENCE, net.dial_one(address, to)).await {
+            return match net.shard.timeout(TIMEOUT, net.dial_one(address, to)).await {
                 Ok(Ok(_) | Err(ConnectError::Refused { .. })) => None,
                 _ => try_protocols(&net.shard, address).await,
             };
@@ -92,7 +92,7 @@ async fn try_protocols(shard: &Shard, address: SocketAddr) -> Option<Foreign> {
 }
 
 async fn connect(shard: &Shard, address: SocketAddr) -> Option<Stream> {
-    shard.timeout(PATIENCE, shard.connect(address)).await.ok()?.ok()
+    shard.timeout(TIMEOUT, shard.connect(address)).await.ok()?.ok()
 }
 
 async fn exchange(

@@ -185,7 +185,7 @@ pub(crate) fn count_raft(mut body: &[u8]) -> usize {
 pub struct Request {
     pub id: u64,
     /// How long the caller still waits.
-    pub patience_ms: u32,
+    pub timeout_ms: u32,
     pub kind: u16,
     pub body: Bytes,
 }
@@ -197,7 +197,7 @@ impl Request {
     pub(crate) fn encode(self) -> Vec<Bytes> {
         let mut head = BytesMut::with_capacity(REQUEST_HEADER_BYTES);
         head.put_u64_le(self.id);
-        head.put_u32_le(self.patience_ms);
+        head.put_u32_le(self.timeout_ms);
         head.put_u16_le(self.kind);
         head.put_u16_le(0);
         vec![head.freeze(), self.body]
@@ -207,9 +207,9 @@ impl Request {
         if frame.len() < REQUEST_HEADER_BYTES {
             return Err(FrameError::Body(Kind::Request));
         }
-        let (id, patience_ms, kind) = (frame.get_u64_le(), frame.get_u32_le(), frame.get_u16_le());
+        let (id, timeout_ms, kind) = (frame.get_u64_le(), frame.get_u32_le(), frame.get_u16_le());
         frame.advance(2);
-        Ok(Request { id, patience_ms, kind, body: frame })
+        Ok(Request { id, timeout_ms, kind, body: frame })
     }
 }
 

@@ -28,7 +28,7 @@ use crate::shard_messages::ShardMessage;
 use crate::stats::{add, Loss};
 
 /// A failure that may resolve itself is logged only if it lasts this long.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The same failure is logged again after this time.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
@@ -250,7 +250,7 @@ struct FailureLog {
 impl FailureLog {
     fn failed(&mut self, now: Instant, node: NodeId, address: &str, error: &ConnectError) {
         let since = *self.since.get_or_insert(now);
-        if error.is_passing() && now - since < PATIENCE {
+        if error.is_passing() && now - since < TIMEOUT {
             return;
         }
         let reason = error.to_string();

@@ -387,7 +387,7 @@ impl InboundSink<'_> {
         if self.running.get() >= 2 * calls_max {
             return Err(FrameError::Crowd);
         }
-        let Request { id, patience_ms, kind, body } = request;
+        let Request { id, timeout_ms, kind, body } = request;
         let (founding, from) = (&self.net.founding, &self.from);
         let responding = match (self.purpose, self.net.member()) {
             (Purpose::Founding, _) => {
@@ -401,11 +401,11 @@ impl InboundSink<'_> {
             (_, Some(member)) => member.handlers.call(from.node, kind, body),
             (_, None) => Box::pin(std::future::ready(None)),
         };
-        let patience = Duration::from_millis(patience_ms.into());
+        let timeout = Duration::from_millis(timeout_ms.into());
         let (shard, outbox) = (self.net.shard.clone(), Rc::clone(self.outbox));
         let running = Running::new(&self.running);
         let reply = async move {
-            let (status, body) = match shard.timeout(patience, responding).await {
+            let (status, body) = match shard.timeout(timeout, responding).await {
                 Ok(Some(body)) if body.len() <= response_max_bytes => (Status::Ok, body),
                 Ok(Some(_)) => (Status::Long, Bytes::new()),
                 Ok(None) => (Status::Refused, Bytes::new()),

@@ -10,7 +10,7 @@
 //! network.serve(cluster, groups, handlers)   every shard, once the cluster exists
 //! groups.set_outbound(Rc::new(network))
 //! network.set_peers(peers)                   one shard, whenever the members change
-//! network.call(node, place, kind, body, patience)
+//! network.call(node, place, kind, body, timeout)
 //! ```
 //!
 //! Between two nodes there are these connections, in each direction:

@@ -57,7 +57,7 @@ impl Inner {
     pub(crate) async fn call_on<F: Future<Output = Result<Bytes, CallError>> + 'static>(
         &self,
         relay: ShardId,
-        (node, patience): (NodeId, Duration),
+        (node, timeout): (NodeId, Duration),
         call: impl FnOnce(Network) -> F + Send + 'static,
     ) -> Result<Bytes, CallError> {
         let (sender, response) = thread_channel::oneshot();
@@ -73,7 +73,7 @@ impl Inner {
             net.shard.spawn(relaying).detach();
         };
         self.shard_queues.send(relay, ShardMessage::Call(Box::new(start)));
-        let result = self.shard.timeout(patience, response.recv()).await;
-        result.ok().flatten().unwrap_or(Err(CallError::Timeout { node, patience, unsent: false }))
+        let result = self.shard.timeout(timeout, response.recv()).await;
+        result.ok().flatten().unwrap_or(Err(CallError::Timeout { node, timeout, unsent: false }))
     }
 }

@@ -115,17 +115,17 @@ impl Wire {
         self.0.socket().defer_short_writes();
     }
 
-    /// Writes all parts. Fails if the peer accepts nothing for the duration `patience`.
+    /// Writes all parts. Fails if the peer accepts nothing for the duration `timeout`.
     pub(crate) async fn write_all(
         &self,
         shard: &Shard,
         parts: &mut Vec<Bytes>,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<()> {
         let Wire(stream) = self;
         let mut left = usize::MAX;
         loop {
-            if let Ok(written) = shard.timeout(patience, stream.write_all(parts)).await {
+            if let Ok(written) = shard.timeout(timeout, stream.write_all(parts)).await {
                 return written;
             }
             let left_now = parts.iter().map(Bytes::len).sum();

@@ -33,7 +33,7 @@ use crate::shard::{Broker, META_SHARD};
 
 /// How long the creation of partitions, or the lookup of a coordinator, waits for leaders. A creation takes
 /// this long only if most of a partition's replicas are down.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(2);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two looks at those leaders.
 const ELECTION_CHECK: Duration = Duration::from_millis(2);
 /// The same for a lookup. It is longer, because thousands of clients can ask at once.
@@ -96,10 +96,10 @@ impl Admin for Broker {
         let submitted = self.shard().timeout(timeout, submitting).await;
         let outcome = submitted.unwrap_or(Err(SubmitError::TimedOut))?;
         // The partitions exist, so the client must get its response even if no leader is elected.
-        let patience = (until.saturating_since(self.shard().now()) / 2).min(ELECTION_PATIENCE);
-        let _ = self.shard().timeout(patience, first_leaders(self, &before, &growing)).await;
+        let time_limit = (until.saturating_since(self.shard().now()) / 2).min(ELECTION_TIMEOUT);
+        let _ = self.shard().timeout(time_limit, first_leaders(self, &before, &growing)).await;
         // An operator who has cordoned this node expects the next request to avoid it.
-        let until = self.shard().now() + patience;
+        let until = self.shard().now() + time_limit;
         while !cordons::is_recorded(self.node_id(), self.metadata(), self.directories())
             && self.shard().now() < until
         {
@@ -159,7 +159,7 @@ impl Admin for Broker {
         &self,
         mut groups: Vec<GroupId>,
     ) -> Result<(Vec<GroupId>, Vec<GroupId>), SubmitError> {
-        let stalled = revival::stalled(self, groups.clone(), None, revival::PATIENCE).await;
+        let stalled = revival::stalled(self, groups.clone(), None, revival::TIMEOUT).await;
         if !stalled.is_empty() {
             self.image().require_level(HEALING_LEVEL, "an unclean election")?;
         }
@@ -277,7 +277,7 @@ impl Groups for Broker {
                 2 * live.count() > replicas.len()
             })
         };
-        let (until, elections) = (self.shard().now() + ELECTION_PATIENCE, self.awaited_elections());
+        let (until, elections) = (self.shard().now() + ELECTION_TIMEOUT, self.awaited_elections());
         while named_leader(self, partition).is_none() {
             let (epoch, now) = (self.leadership(partition).epoch, self.shard().now());
             if !can_elect() || now >= until.min(elections.deadline(partition, epoch, now)) {

@@ -29,7 +29,7 @@ pub(super) const LAST_POINT: Rpc<NodeId, Response> =
 const ATTEMPTS_MAX: u32 = 8;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Longer than any stop.
-const CALL_PATIENCE: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -148,8 +148,7 @@ async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoPoint> {
     let Some((controller, network)) = controller.zip(broker.nodes().network()) else {
         return Ok(request(bucket, own).await);
     };
-    match LAST_POINT.send(network, controller, Place::Shard(META_SHARD), &own, CALL_PATIENCE).await
-    {
+    match LAST_POINT.send(network, controller, Place::Shard(META_SHARD), &own, CALL_TIMEOUT).await {
         Ok(response) => Ok(response),
         Err(RpcError::Transport(CallError::Refused(_))) => Err(NoPoint::Refused),
         Err(_) => Ok(Response::NotController),

@@ -20,7 +20,7 @@ use crate::config::{retention_config, TopicConfig};
 /// The promised recovery point objective is two intervals, but at least this.
 const PROMISE_MIN_MS: i64 = 10_000;
 /// The objects are checked for this long, so that a restore does not wait for a long history.
-const CHECK_PATIENCE: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Of each kind. One more line counts the others.
 const LINES_MAX: usize = 10;
 
@@ -185,11 +185,11 @@ impl Forecast {
             true
         };
         let checking = replay(store, catalog, &from, Depth::Heads, take);
-        if store.shard().timeout(CHECK_PATIENCE, checking).await.ok().transpose()?.is_none() {
+        if store.shard().timeout(CHECK_TIMEOUT, checking).await.ok().transpose()?.is_none() {
             self.warnings.push(format!(
                 "only the objects that could be read within {} s were checked for missing and expiring records: \
                  `chronik-server backup verify` finds all missing ones",
-                CHECK_PATIENCE.as_secs()
+                CHECK_TIMEOUT.as_secs()
             ));
         }
         for topic in topics {

@@ -17,7 +17,7 @@ pub(crate) const NODE_TLS: Rpc<Vec<i32>, Node> = Rpc::json(RpcId::NodeTls);
 /// The mode of a node without a certificate.
 pub const OFF: &str = "off";
 /// It outlasts the time limits of one connection attempt, whose error says more than silence.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// All nodes test at the same time, and a shard closes unfinished handshakes beyond 64.
 const TESTS_AT_ONCE: usize = 8;
 
@@ -51,7 +51,7 @@ pub(crate) async fn of_members(broker: &Broker) -> Progress {
 async fn ask_members(broker: &Broker, tested: &[i32]) -> Vec<Node> {
     let tested = tested.to_vec();
     let one = async |node: NodeId| {
-        let response = NODE_TLS.send_if_alive(broker, node, &tested, PATIENCE).await;
+        let response = NODE_TLS.send_if_alive(broker, node, &tested, TIMEOUT).await;
         response.unwrap_or(Node { node_id: node.0, mode: None, failures: Vec::new() })
     };
     rt::join_all(Vec::from_iter(broker.image().members().map(|it| one(it.node)))).await

@@ -16,7 +16,7 @@ use crate::shard::{Broker, META_SHARD};
 
 const KEYS_EVERY: Duration = Duration::from_secs(60);
 /// The time limit of an attempt to fetch keys, and the pause after one that has failed.
-const KEYS_PATIENCE: Duration = Duration::from_secs(5);
+const KEYS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest time between two attempts that tokens cause. A login waits for the next one.
 const REFRESH_PAUSE: Duration = Duration::from_secs(3);
 
@@ -67,12 +67,12 @@ async fn fetch_keys(broker: &Broker) -> Duration {
                 issuer.keys.replace(keys);
                 if is_empty {
                     tracing::warn!("sasl_oauthbearer_jwks_endpoint_url has no public signing key, so all tokens are refused");
-                    return KEYS_PATIENCE;
+                    return KEYS_TIMEOUT;
                 }
             }
             Err(error) => {
                 tracing::warn!("cannot use sasl_oauthbearer_jwks_endpoint_url: {error}");
-                return KEYS_PATIENCE;
+                return KEYS_TIMEOUT;
             }
         }
     }
@@ -82,7 +82,7 @@ async fn fetch_keys(broker: &Broker) -> Duration {
 async fn read(broker: &Broker, url: &str) -> io::Result<Bytes> {
     let Some(path) = url.strip_prefix("file:").map(Path::new) else {
         let proxy = broker.options().security.proxy.as_ref();
-        return document::fetch(broker.shard(), url, proxy, KEYS_PATIENCE).await;
+        return document::fetch(broker.shard(), url, proxy, KEYS_TIMEOUT).await;
     };
     let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -19,7 +19,7 @@ use crate::shard::nodes::{distances, raft_address};
 use crate::shard::Broker;
 
 /// How long the response waits for a node to name its release.
-const RELEASE_PATIENCE: Duration = Duration::from_millis(500);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum number of warnings about unknown racks.
 const UNKNOWN_RACKS_MAX: usize = 10;
 
@@ -100,7 +100,7 @@ fn not_joined(broker: &Broker, image: &Image) -> Vec<NodeStatus> {
 /// The whole response, for a caller that has reached this node by that host.
 pub(crate) async fn status(broker: &Broker, reached: Option<&str>) -> Value {
     let balancer = broker.shard().spawn(balancer::status(broker.clone()));
-    let releases = broker.releases(alive(broker), RELEASE_PATIENCE).await;
+    let releases = broker.releases(alive(broker), RELEASE_TIMEOUT).await;
     let links = survival::links(broker).await;
     let health = Health::of(broker).await;
     let problems = health.with_peers(broker).await;

@@ -43,7 +43,7 @@ pub(crate) async fn recover(broker: &Broker, request: &HttpRequest) -> HttpRespo
         let number = partition.map(|it| format!("partition {it} of ")).unwrap_or_default();
         return refuse(404, &format!("there is no {number}topic {}", topic.escape_debug()));
     }
-    let stalled = revival::stalled(broker, groups, None, revival::PATIENCE).await;
+    let stalled = revival::stalled(broker, groups, None, revival::TIMEOUT).await;
     let token = token(&stalled);
     if confirm.as_ref().is_some_and(|confirmed| *confirmed != token) {
         return refuse(

@@ -9,7 +9,7 @@ use crate::shard::rpc::{silence, Rpc, RpcId};
 use crate::shard::Broker;
 
 pub(super) const HOLDINGS: Rpc<(), Vec<Limit>> = Rpc::json(RpcId::Holdings);
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Of each limit on each node.
 const USERS_MAX: usize = 20;
 
@@ -38,7 +38,7 @@ pub struct Holding {
 
 pub(crate) async fn of_cluster(broker: &Broker) -> Holdings {
     let mut all = Holdings::default();
-    for (node, limits) in HOLDINGS.send_to_all(broker, &(), PATIENCE).await {
+    for (node, limits) in HOLDINGS.send_to_all(broker, &(), TIMEOUT).await {
         all.notes.extend(limits.is_none().then(|| silence(node)));
         all.limits.extend(limits.into_iter().flatten());
     }

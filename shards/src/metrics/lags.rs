@@ -21,13 +21,13 @@ use crate::shard::Broker;
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_PER_OFFSET: Duration = Duration::from_millis(2);
 /// A round waits this long for new leaders and deferred ages. The other groups' values age meanwhile.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The rounds end after this time without a scrape. With longer intervals, Prometheus lets series go stale.
 const UNASKED_MAX: Duration = Duration::from_secs(330);
 /// How long the next scrape waits for their first one. Prometheus gives up after ten seconds.
 const FIRST_ROUND_WAIT: Duration = Duration::from_secs(2);
 /// So a partition that cannot be read does not keep the others out of that scrape.
-const FIRST_ROUND_PATIENCE: Duration = Duration::from_secs(1);
+const FIRST_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// By group and topic.
 pub(super) type Measured = BTreeMap<(String, String), Lag>;
@@ -83,15 +83,15 @@ pub(super) async fn follow(broker: Broker) {
         }
         drop(all);
         let pause = PAUSE_MIN + PAUSE_PER_OFFSET * offsets.len() as u32;
-        let patience = if lags.last.borrow().is_some() { PATIENCE } else { FIRST_ROUND_PATIENCE };
-        let measured = measure(&broker, offsets, patience).await;
+        let timeout = if lags.last.borrow().is_some() { TIMEOUT } else { FIRST_ROUND_TIMEOUT };
+        let measured = measure(&broker, offsets, timeout).await;
         lags.last.replace(Some(Arc::new(measured)));
         lags.measured.notify_all();
         broker.shard().sleep(pause).await;
     }
 }
 
-async fn measure(broker: &Broker, offsets: Vec<Committed>, patience: Duration) -> Measured {
+async fn measure(broker: &Broker, offsets: Vec<Committed>, timeout: Duration) -> Measured {
     let image = broker.image();
     let mut yielder = Yielder::in_background(broker.shard());
     let (mut asked, mut known) = (Vec::new(), Vec::new());
@@ -104,7 +104,7 @@ async fn measure(broker: &Broker, offsets: Vec<Committed>, patience: Duration) -
         yielder.step().await;
     }
     let ask = async |asked: Vec<Asked>| positions::at_leaders(broker, &asked).await;
-    let found = positions::with_ages(broker.shard(), &asked, patience, ask).await;
+    let found = positions::with_ages(broker.shard(), &asked, timeout, ask).await;
     let mut measured = Measured::new();
     for (Committed { group, topic, offset, .. }, position) in known.into_iter().zip(found) {
         let lag = measured.entry((group, topic)).or_default();

@@ -20,7 +20,7 @@ use crate::shard::Broker;
 /// Both requests are a topic's name.
 pub(super) const VIOLATIONS: Rpc<String, Vec<Violator>> = Rpc::json(RpcId::Violations);
 pub(super) const TOTALS: Rpc<String, Totals> = Rpc::json(RpcId::ViolationTotals);
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The clients with a row of their own, for one topic and for all.
 const TOPIC_CLIENTS_MAX: usize = 20;
 const CLIENTS_MAX: usize = 1000;
@@ -150,7 +150,7 @@ pub(crate) fn note(
 /// The sums of all nodes. Any shard.
 pub async fn of_cluster(broker: &Broker, topic: &str) -> Violations {
     let (mut sums, mut notes) = (BTreeMap::<Names, Violator>::new(), Vec::new());
-    for (node, rows) in VIOLATIONS.send_to_all(broker, &topic.to_owned(), PATIENCE).await {
+    for (node, rows) in VIOLATIONS.send_to_all(broker, &topic.to_owned(), TIMEOUT).await {
         notes.extend(rows.is_none().then(|| silence(node)));
         for row in rows.into_iter().flatten() {
             let sum = sums.entry((row.user.clone(), row.client_id.clone())).or_default();
@@ -167,7 +167,7 @@ pub async fn of_cluster(broker: &Broker, topic: &str) -> Violations {
 
 /// The records of the topic that all nodes were to check, and the unchecked ones. Any shard.
 pub async fn totals_of_cluster(broker: &Broker, topic: &str) -> (u64, u64) {
-    let all = TOTALS.send_to_all(broker, &topic.to_owned(), PATIENCE).await;
+    let all = TOTALS.send_to_all(broker, &topic.to_owned(), TIMEOUT).await;
     all.into_iter().filter_map(|(_, totals)| totals).fold((0, 0), |sums, it| {
         (sums.0 + it.records.into_inner(), sums.1 + it.unchecked.into_inner())
     })

@@ -139,7 +139,7 @@ impl Broker {
             admissions: Queues::default(),
             // A waiting batch counts in the memory of its connection's shard, which stops reading when
             // that is used up. A limit here would fail the producers instead of slowing them down.
-            // Only the batches of a stalled partition give way (`produce/patience.rs`).
+            // Only the batches of a stalled partition give way (`produce/batch_wait.rs`).
             backlog: Backlog::new(u64::MAX),
             features: Features::default(),
             follower_reads: FollowerReads::default(),

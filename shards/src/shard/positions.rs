@@ -90,14 +90,14 @@ pub(crate) async fn at_leaders(broker: &Broker, asked: &[Asked]) -> Vec<Option<P
     gather(broker.shard(), asked, leader, ask).await.0
 }
 
-/// Asks again for missing positions and deferred ages, for about as long as `patience`.
+/// Asks again for missing positions and deferred ages, for about as long as `timeout`.
 pub async fn with_ages(
     shard: &Shard,
     asked: &[Asked],
-    patience: Duration,
+    timeout: Duration,
     ask: impl AsyncFn(Vec<Asked>) -> Vec<Option<Position>>,
 ) -> Vec<Option<Position>> {
-    let (until, mut pause) = (shard.now() + patience, RETRY_PAUSES.start);
+    let (until, mut pause) = (shard.now() + timeout, RETRY_PAUSES.start);
     let (mut found, mut open) = (vec![None; asked.len()], Vec::from_iter(0..asked.len()));
     // The leaders' budgets may not suffice for all, so each call begins elsewhere.
     open.rotate_left(shard.wall_ms().unsigned_abs() as usize % asked.len().max(1));

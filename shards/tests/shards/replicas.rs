@@ -271,7 +271,7 @@ struct Run {
     nodes: Vec<NodeId>,
 }
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Run {
     fn new(seed: u64, forgets: bool) -> Run {
@@ -310,7 +310,7 @@ impl Run {
             };
             model.flushed.iter().all(|(other, reach)| *other == node || far(reach))
         };
-        let has_passed = self.world.run_until(passed, PATIENCE);
+        let has_passed = self.world.run_until(passed, TIMEOUT);
         let (flushed, committed) = (&self.model.borrow().flushed, &self.model.borrow().committed);
         assert!(has_passed, "{node} is at {last}, others at {committed:?}, {flushed:?}");
     }
@@ -318,7 +318,7 @@ impl Run {
     fn await_all(&self, node: u64) {
         let target = self.model.borrow().committed.values().map(|(index, _)| *index).max();
         let has_all = |_: &World| Some(self.model.borrow().committed[&node].0) >= target;
-        assert!(self.world.run_until(has_all, PATIENCE), "it stays behind {target:?}");
+        assert!(self.world.run_until(has_all, TIMEOUT), "it stays behind {target:?}");
     }
 
     /// Damages the segments of a node that begin behind an offset, each in so many places. Returns those.
@@ -351,7 +351,7 @@ impl Run {
             let first = committed.next();
             committed.all(|other| Some(other) == first)
         };
-        assert!(self.world.run_until(are_equal, PATIENCE), "a replica stays behind");
+        assert!(self.world.run_until(are_equal, TIMEOUT), "a replica stays behind");
         self.world.run_for(Duration::from_secs(2));
         let model = self.model.borrow();
         let [first, second, third] = [1, 2, 3].map(|number| &model.contents[&number]);
@@ -390,11 +390,11 @@ fn a_replica_that_missed_hundreds_of_terms_gets_the_very_same_entries() {
         run.model.borrow_mut().taking_turns = Some([1, 2]);
         let term = |run: &Run| run.model.borrow().terms.values().copied().max();
         let many = Some(Term(term(&run).map_or(0, |term| term.0) + 300));
-        assert!(run.world.run_until(|_| term(&run) > many, PATIENCE), "{:?}", term(&run));
+        assert!(run.world.run_until(|_| term(&run) > many, TIMEOUT), "{:?}", term(&run));
         run.model.borrow_mut().taking_turns = None;
         let (last, _) = run.model.borrow().committed[&1];
         let passed = |_: &World| [1, 2].iter().all(|id| run.model.borrow().flushed[id].0 > last);
-        assert!(run.world.run_until(passed, PATIENCE), "no checkpoint passes {last}");
+        assert!(run.world.run_until(passed, TIMEOUT), "no checkpoint passes {last}");
         for id in [1, 2] {
             run.crash(id);
             run.restart(id);
@@ -460,7 +460,7 @@ fn a_replica_that_lacks_deleted_entries_begins_anew() {
                 run.world.crash_at_disk_operation(id, until, kind);
                 run.restart(away);
                 let down = |world: &World| !world.is_running(id);
-                assert!(run.world.run_until(down, PATIENCE), "its disk stands still");
+                assert!(run.world.run_until(down, TIMEOUT), "its disk stands still");
             }
             run.restart(away);
             run.world.run_for(Duration::from_millis(run.world.random() % 300));

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::nodes::Cluster;
 use super::tell;
 use crate::support::wire::Wire;
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR.
 const RETRIABLE: [i16; 3] = [14, 15, 16];
@@ -75,7 +75,7 @@ fn commit_all(cluster: &Cluster) -> Vec<usize> {
 
 fn commit_some(ports: [u16; 3], mut left: Vec<usize>) -> Vec<usize> {
     let mut wires = ports.map(Wire::connect);
-    let (mut homes, deadline) = (Vec::new(), Instant::now() + PATIENCE);
+    let (mut homes, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
     while !left.is_empty() {
         assert!(Instant::now() < deadline, "nobody takes the offsets of {} groups", left.len());
         let keys = left.iter().map(|number| group(*number)).collect();
@@ -102,7 +102,7 @@ fn commit(wire: &mut Wire, number: usize) -> i16 {
 
 /// Asks one node for a share of the groups of which nobody has told the offset yet, in all versions, without a pause.
 fn poll(port: u16, first: usize, asked: &Mutex<Asked>) {
-    let (mut wire, deadline) = (Wire::connect(port), Instant::now() + PATIENCE);
+    let (mut wire, deadline) = (Wire::connect(port), Instant::now() + TIMEOUT);
     loop {
         let is_own = |number: &usize| number % ASKING == first;
         let missing = asked.lock().unwrap().missing.iter().copied().filter(is_own).collect();

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use net::batch::{BatchHeader, Batches};
 
 use crate::support::wire::Wire;
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// All batches of a partition up to the offset `end`, as the node with this port has them.
 pub fn read(port: u16, topic: &str, partition: i32, end: i64) -> Vec<u8> {
     let (mut wire, mut found, mut at) = (Wire::connect(port), Vec::new(), 0);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while at < end {
         assert!(Instant::now() < deadline, "{topic}/{partition} on port {port} ends at {at}");
         let records = fetch(&mut wire, topic, partition, at);

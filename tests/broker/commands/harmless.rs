@@ -6,7 +6,7 @@ use rdkafka::producer::Producer;
 use super::{on_both, printed, refusal, Subject};
 use crate::cluster::growing::succeeds;
 use crate::console::lags::begin;
-use crate::support::{output, Broker, PATIENCE};
+use crate::support::{output, Broker, TIMEOUT};
 
 const OLD: &str = "\"2020-01-01T01:00:00+0100\"";
 
@@ -81,7 +81,7 @@ fn a_recent_marker_does_not_end_a_period_of_older_records() {
     let broker = Broker::start();
     succeeds(broker.port(), "topic create t");
     for hours in [6, 5, 1] {
-        begin(&broker, 0, &[hours]).commit_transaction(PATIENCE).unwrap();
+        begin(&broker, 0, &[hours]).commit_transaction(TIMEOUT).unwrap();
     }
     let said = succeeds(broker.port(), "consume t --from-beginning --until 2h --output json");
     assert_eq!(said.matches(r#""offset""#).count(), 2, "{said}");

@@ -44,7 +44,7 @@ fn the_request_log_names_the_client_and_keeps_its_text_on_one_line() {
 fn the_dns_library_logs_its_queries_only_when_it_is_named() {
     let lines_of_library = |filter: &str| {
         let server = UdpSocket::bind("127.0.0.1:0").unwrap();
-        server.set_read_timeout(Some(crate::support::PATIENCE)).unwrap();
+        server.set_read_timeout(Some(crate::support::TIMEOUT)).unwrap();
         let flags = format!(
             "--log-filter {filter} --discovery-srv chronik.test --bootstrap-expect 3 --node-id 1 \
              --advertised-addr 127.0.0.1 --kafka-port {} --dns-server {}",

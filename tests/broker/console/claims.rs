@@ -9,7 +9,7 @@ use super::lags::begin;
 use super::{column, Api};
 use crate::cluster::growing::succeeds;
 use crate::commands::Subject;
-use crate::support::{eventually, ports, Broker, PATIENCE};
+use crate::support::{eventually, ports, Broker, TIMEOUT};
 
 fn json_of(broker: &Broker, line: &str) -> Value {
     let said = succeeds(broker.port(), &format!("{line} --output json"));
@@ -22,7 +22,7 @@ fn a_search_by_time_passes_the_markers_of_older_records() {
     let api = Api::at(broker.port());
     api.create("t", 1);
     let write = |hours: &[i64], end: i64| {
-        begin(&broker, 0, hours).commit_transaction(PATIENCE).unwrap();
+        begin(&broker, 0, hours).commit_transaction(TIMEOUT).unwrap();
         let found = || api.get("/topics/t/partitions")["items"][0]["end_offset"] == end;
         eventually("the marker is written", found);
     };
@@ -53,7 +53,7 @@ fn a_recent_marker_does_not_make_a_record_without_a_timestamp_old() {
     api.create("t", 1);
     let open = begin(&broker, 0, &[72]);
     api.write("t", json!([{ "value": "untimed", "timestamp_ms": -1 }]));
-    open.commit_transaction(PATIENCE).unwrap();
+    open.commit_transaction(TIMEOUT).unwrap();
     let found = || api.get("/topics/t/partitions")["items"][0]["end_offset"] == 3;
     eventually("the marker is written", found);
     let page = api.get("/topics/t/records?from=time&time=2h");

@@ -10,13 +10,13 @@ use serde_json::json;
 use super::{column, Api};
 use crate::cluster::Cluster;
 use crate::support::http::get;
-use crate::support::{command_of, eventually, ports, Broker, PATIENCE};
+use crate::support::{command_of, eventually, ports, Broker, TIMEOUT};
 
 /// The connections of the admin port with 1,024 open files.
 const MAX: usize = 128;
 const BEYOND_GRACE: Duration = Duration::from_millis(1100);
 /// The time that a node lets a read wait for its turn.
-const TURN_PATIENCE: Duration = Duration::from_secs(10);
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 const CONSUME: &str = "GET /api/v1/topics/t/records?cursor=0:0&wait_ms=10000 HTTP/1.1\r\n\r\n";
 
 /// A connection that is kept alive, and when it was opened.
@@ -25,7 +25,7 @@ struct Client(BufReader<TcpStream>, Instant);
 impl Client {
     fn connect(port: u16) -> Client {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Client(BufReader::new(stream), Instant::now())
     }
 
@@ -47,7 +47,7 @@ impl Client {
     /// On a slow machine, the wait may have ended before the record was written or read.
     fn expect_record(mut self, request: &str) {
         let mut response = self.response();
-        let has_timed_out = response.contains("BUSY") && self.1.elapsed() >= TURN_PATIENCE;
+        let has_timed_out = response.contains("BUSY") && self.1.elapsed() >= TURN_TIMEOUT;
         if has_timed_out || response.contains(r#""records":[]"#) {
             response = self.send(request).response();
         }

@@ -13,7 +13,7 @@ use super::{column, Api};
 use crate::cluster::Cluster;
 use crate::commands::{printed, refusal};
 use crate::support::wire::Wire;
-use crate::support::{chronik, command_of, eventually, output, Broker, PATIENCE};
+use crate::support::{chronik, command_of, eventually, output, Broker, TIMEOUT};
 
 /// The shell must not interpret it.
 const GROUP: &str = "-it's $(exit 1) `x`";
@@ -178,7 +178,7 @@ fn a_group_leads_to_its_open_transaction_its_quota_and_its_last_fetch() {
 
     let producer: BaseProducer =
         stage.client("admin", "payer").set("transactional.id", "pay 1").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     let value = vec![0; 300_000];
     for partition in 0..3 {
@@ -186,7 +186,7 @@ fn a_group_leads_to_its_open_transaction_its_quota_and_its_last_fetch() {
             .send(BaseRecord::<(), _>::to("mine").partition(partition).payload(&value))
             .unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     for query in ["group=g", "client_id=till", "user=shop"] {
         let is_blocked = |it: &Value| column(&it["transactions"], "/effect") == ["blocks"; 3];
         let found = stage.until(&consumer, query, is_blocked);
@@ -199,13 +199,13 @@ fn a_group_leads_to_its_open_transaction_its_quota_and_its_last_fetch() {
     offsets.add_partition_offset("mine", 0, Offset::Offset(0)).unwrap();
     consumer.commit(&offsets, CommitMode::Sync).unwrap();
     let member = consumer.group_metadata().unwrap();
-    producer.send_offsets_to_transaction(&offsets, &member, PATIENCE).unwrap();
+    producer.send_offsets_to_transaction(&offsets, &member, TIMEOUT).unwrap();
     stage.until(&consumer, "group=g", |it| it["transactions"][3]["effect"] == "holds_offsets");
     let described = stage.shell("admin", "chronik-server group describe g");
     assert!(String::from_utf8_lossy(&described.stderr).contains("diagnose --group g"));
 
     stage.administer("quota create --default-user --consumer-byte-rate 1000");
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
     let found = stage.until(&consumer, "group=g", |it| {
         it["throttles"][0]["nodes"] == json!([1, 2, 3]) && it["transactions"] == json!([])
     });
@@ -247,10 +247,10 @@ fn a_fetch_session_keeps_its_partitions_and_a_rejected_address_is_named() {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", broker.address()).set("transactional.id", "open");
     let producer: BaseProducer = config.create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     producer.send(BaseRecord::<(), _>::to("t").partition(1).payload("held")).unwrap();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
 
     // As Java's consumer does, it names the partition only once, within a second of its last sample.
     let mut wire = Wire::connect_from([127, 0, 0, 2].into(), broker.port());

@@ -12,7 +12,7 @@ use crate::cluster::growing::succeeds;
 use crate::hostile::{create, produce};
 use crate::metrics::{commit_to, scrape, value};
 use crate::support::wire::Wire;
-use crate::support::{eventually, Broker, PATIENCE};
+use crate::support::{eventually, Broker, TIMEOUT};
 
 fn hours_ago(hours: i64) -> i64 {
     UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 - hours * 3_600_000
@@ -33,13 +33,13 @@ pub fn begin(broker: &Broker, id: usize, hours: &[i64]) -> BaseProducer {
     config.set("bootstrap.servers", broker.address()).set("transactional.id", id.to_string());
     config.set("transaction.timeout.ms", "600000").set("compression.type", "zstd");
     let producer: BaseProducer = config.create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     for hours in hours {
         let record = BaseRecord::<(), [u8]>::to("t").payload(&[7; 500]);
         producer.send(record.timestamp(hours_ago(*hours))).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     producer
 }
 
@@ -81,13 +81,13 @@ fn markers_and_aborted_records_are_no_lag_but_open_transactions_are() {
         eventually("the markers are written", || found() == Some(end));
     };
     let writers = Vec::from_iter((0..5).map(|id| begin(&broker, id, &[9])));
-    writers.iter().for_each(|it| it.commit_transaction(PATIENCE).unwrap());
+    writers.iter().for_each(|it| it.commit_transaction(TIMEOUT).unwrap());
     await_end(10.0);
     let open = begin(&broker, 5, &[8, 7, 6]);
-    begin(&broker, 6, &[5]).abort_transaction(PATIENCE).unwrap();
+    begin(&broker, 6, &[5]).abort_transaction(TIMEOUT).unwrap();
     await_end(15.0);
     expect(&broker, &[(4, Some(9)), (5, Some(8)), (11, Some(7)), (13, Some(0))]);
-    open.abort_transaction(PATIENCE).unwrap();
+    open.abort_transaction(TIMEOUT).unwrap();
     expect(&broker, &[(5, Some(0)), (11, Some(0))]);
 }
 
@@ -126,7 +126,7 @@ fn records_in_tiered_storage_have_their_own_age() {
     let tiered =
         [("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.ms", "100")];
     create(&mut wire, "t", &tiered);
-    begin(&broker, 0, &[9]).abort_transaction(PATIENCE).unwrap();
+    begin(&broker, 0, &[9]).abort_transaction(TIMEOUT).unwrap();
     write(&mut wire, &[(hours_ago(3), "key")]);
     let size = || value(&scrape(&broker), "chronik_partition_size_bytes", &[r#""t""#]);
     eventually("nothing is left on the disk", || size() == Some(0.0));

@@ -8,12 +8,12 @@ use serde_json::{json, Value};
 
 use super::{column, Api};
 use crate::commands::{printed, refusal, Subject};
-use crate::support::{output, PATIENCE};
+use crate::support::{output, TIMEOUT};
 
 /// The status and the response for a body that need not be UTF-8.
 fn post(subject: &Subject, path: &str, body: &[u8]) -> (u16, String) {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, subject.broker.port())).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let head = format!(
         "POST /api/v1/topics/{path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
         body.len()

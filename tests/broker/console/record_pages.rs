@@ -5,7 +5,7 @@ use rdkafka::ClientConfig;
 use serde_json::{json, Value};
 
 use super::{column, offsets_of, Api};
-use crate::support::{eventually, run, Broker, PATIENCE};
+use crate::support::{eventually, run, Broker, TIMEOUT};
 
 /// The values of all backward pages from `start` on, oldest first.
 fn read_back(api: &Api, start: &str, query: &str) -> Vec<Value> {
@@ -38,7 +38,7 @@ fn backward_pages_have_each_record_once_despite_aborts_and_trims() {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", broker.address()).set("broker.address.family", "v4");
     let producer: BaseProducer = config.set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     let is_committed = |number: &i64| number / 60 % 2 == 0;
     for first in (0..240).step_by(60) {
         producer.begin_transaction().unwrap();
@@ -47,10 +47,10 @@ fn backward_pages_have_each_record_once_despite_aborts_and_trims() {
             let record = BaseRecord::<(), _>::to("t").payload(&value).timestamp(1000 + number);
             producer.send(record.partition((number * number % 7 % 3) as i32)).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(TIMEOUT).unwrap();
         match is_committed(&first) {
-            true => producer.commit_transaction(PATIENCE).unwrap(),
-            false => producer.abort_transaction(PATIENCE).unwrap(),
+            true => producer.commit_transaction(TIMEOUT).unwrap(),
+            false => producer.abort_transaction(TIMEOUT).unwrap(),
         }
     }
     eventually("all markers are written", || api.get("/topics/t/records")["notes"] == json!([]));
@@ -173,8 +173,8 @@ fn a_reader_that_lags_too_far_skips_ahead_and_is_told() {
     let record = |it: i64| json!({ "partition": i32::from(it >= 2), "value": format!("Record {it}"), "timestamp_ms": it });
     api.write("t", (0..100).map(record).collect());
     let read = |max_lag| api.get(&format!("/topics/t/records?cursor=0:0,1:0&max_lag={max_lag}"));
-    let (patient, hasty) = (read(100), read(10));
-    assert_eq!((&patient["skipped"], &patient["notes"]), (&json!(0), &json!([])));
+    let (unhurried, hasty) = (read(100), read(10));
+    assert_eq!((&unhurried["skipped"], &unhurried["notes"]), (&json!(0), &json!([])));
     assert_eq!(column(&hasty["records"], "/value/data"), numbered((0..2).chain(92..100)));
     assert_eq!((&hasty["skipped"], &hasty["remaining"]), (&json!(90), &json!(0)));
     assert!(hasty["notes"][0].to_string().contains("skipped"), "{hasty}");

@@ -11,7 +11,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::{column, Api};
 use crate::support::wire::Wire;
-use crate::support::{run, Broker, PATIENCE};
+use crate::support::{run, Broker, TIMEOUT};
 
 fn numbers(range: impl Iterator<Item = i64>) -> Vec<Value> {
     range.map(|number| json!(format!("Record {number}"))).collect()
@@ -154,7 +154,7 @@ fn clients_that_read_nothing_stop_no_write_and_lose_their_responses() {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.set_recv_buffer_size(4096).unwrap();
         socket.connect(&SocketAddrV4::new(Ipv4Addr::LOCALHOST, broker.port()).into()).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         let (mut stream, mut start) = (TcpStream::from(socket), [0; 12]);
         write!(stream, "GET /api/v1{path} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
         stream.read_exact(&mut start).unwrap();

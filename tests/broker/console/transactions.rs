@@ -6,14 +6,14 @@ use serde_json::{json, Value};
 
 use super::{column, Api};
 use crate::cluster::Cluster;
-use crate::support::{eventually, run, Broker, PATIENCE};
+use crate::support::{eventually, run, Broker, TIMEOUT};
 
 fn producer(broker: &Broker, timeout_ms: u32) -> BaseProducer {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", broker.address()).set("transactional.id", "pay/1");
     config.set("transaction.timeout.ms", timeout_ms.to_string());
     let producer: BaseProducer = config.set("compression.type", "zstd").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer
 }
 
@@ -22,7 +22,7 @@ fn begin(producer: &BaseProducer, value: &str) {
     for _ in 0..3 {
         producer.send(BaseRecord::<(), _>::to("t").payload(value)).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
 }
 
 /// The request that the page sends for the transaction that it shows now.
@@ -38,7 +38,7 @@ fn open_and_aborted_transactions_are_hidden_and_one_can_be_aborted() {
     api.create("t", 1);
     let producer = producer(&broker, 60_000);
     begin(&producer, "kept");
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
     api.expect(
         204,
         "PUT /groups/g/offsets",
@@ -53,7 +53,7 @@ fn open_and_aborted_transactions_are_hidden_and_one_can_be_aborted() {
     assert_eq!(column(&api.get("/transactions")["items"], "/transactional_id"), ["pay/1"]);
 
     assert_eq!(api.status(&abort_of_first(&api)), 204);
-    assert!(producer.commit_transaction(PATIENCE).is_err());
+    assert!(producer.commit_transaction(TIMEOUT).is_err());
     assert_eq!(api.read_all("t", "from=oldest", "limit=1"), ["kept", "kept", "kept", "plain"]);
     assert_eq!(api.read_all("t", "from=newest", "limit=2"), ["kept", "plain"]);
     assert_eq!(api.get("/transactions")["total"], 0);
@@ -67,12 +67,12 @@ fn a_late_abort_spares_the_next_transaction() {
     let producer = producer(&broker, 60_000);
     begin(&producer, "first");
     let abort = abort_of_first(&api);
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
     assert_eq!(api.status(&abort), 409);
     begin(&producer, "second");
     let error = api.expect(409, &abort, Value::Null);
     assert!(error["message"].to_string().contains("not open any more"), "{error}");
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
     eventually("both are read", || api.read_all("t", "from=oldest", "").len() == 6);
 }
 
@@ -87,7 +87,7 @@ fn every_node_aborts_a_transaction() {
         eventually("it is listed", || api.peek("/transactions")["total"] == 1);
         let abort = abort_of_first(&api);
         assert_eq!([api.status(&abort), api.status(&abort)], [204, 409]);
-        assert!(producer.commit_transaction(PATIENCE).is_err());
+        assert!(producer.commit_transaction(TIMEOUT).is_err());
     }
 }
 

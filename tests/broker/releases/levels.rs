@@ -13,7 +13,7 @@ use super::{assert_whole, open_cluster, open_node, workload, BEFORE_LEVELS, FIRS
 use crate::cluster::Cluster;
 use crate::support::http::get;
 use crate::support::wire::Wire;
-use crate::support::{chronik, eventually, output, Broker, PATIENCE};
+use crate::support::{chronik, eventually, output, Broker, TIMEOUT};
 
 /// Runs a `cluster` command; returns whether it has succeeded, and what it has said.
 pub fn cluster_command(address: &str, arguments: &[&str]) -> (bool, String) {
@@ -253,7 +253,7 @@ impl Mock {
         let hello = [&shards, &nodes, uuids.as_flattened(), b"\x07chronik"].concat();
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port));
         let mut mock = Mock(stream.map_err(|_| None)?);
-        mock.0.set_read_timeout(Some(PATIENCE)).unwrap();
+        mock.0.set_read_timeout(Some(TIMEOUT)).unwrap();
         let head = [&b"CHRONODE"[..], &(hello.len() as u32).to_le_bytes()].concat();
         // A node that has just started may reset the connection.
         match mock.exchange(&head, &hello, 8).map_err(|_| None)?[2..4] {

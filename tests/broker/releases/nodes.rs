@@ -8,7 +8,7 @@ use kafka_protocol::protocol::Request;
 
 use crate::cluster::Cluster;
 use crate::support::wire::Wire;
-use crate::support::{Broker, PATIENCE};
+use crate::support::{Broker, TIMEOUT};
 
 /// The Kafka ports.
 pub struct Nodes(pub Vec<u16>);
@@ -45,7 +45,7 @@ impl Nodes {
     }
 
     fn repeat<R: Debug>(&self, send: impl Fn(&mut Wire) -> R, error: impl Fn(&R) -> i16) -> R {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             for port in &self.0 {
                 let response = send(&mut Wire::connect(*port));

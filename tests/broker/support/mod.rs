@@ -23,7 +23,7 @@ use rustix::process::{kill_process, Pid, Signal};
 
 /// The longest wait for anything that must happen. A machine that also compiles and writes gigabytes may need
 /// seconds for each sync, and for the turn of each process. No test judges speed.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A command of the binary, in an environment without options. `CHRONIK_TEST_SERVER` names
 /// another build of it.
@@ -63,14 +63,14 @@ pub fn output(command: &mut Command) -> Output {
     });
     let status = wait(&mut child).unwrap_or_else(|| {
         let _ = child.kill();
-        panic!("the command did not end within {PATIENCE:?}");
+        panic!("the command did not end within {TIMEOUT:?}");
     });
     let (stdout, stderr) = (printed.join().unwrap().unwrap(), errors.join().unwrap().unwrap());
     Output { status, stdout, stderr }
 }
 
 fn wait(child: &mut Child) -> Option<ExitStatus> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(status) = child.try_wait().unwrap() {
             return Some(status);
@@ -84,9 +84,9 @@ fn wait(child: &mut Child) -> Option<ExitStatus> {
 
 /// Waits until something holds.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
+        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
         thread::sleep(Duration::from_millis(10));
     }
 }
@@ -167,12 +167,12 @@ impl Broker {
 
     /// Waits until the process that was begun serves clients.
     pub fn wait_until_ready(&mut self) {
-        match self.heard.recv_timeout(PATIENCE) {
+        match self.heard.recv_timeout(TIMEOUT) {
             Ok(port) => self.port = port,
             Err(_) => {
                 let _ = self.child.kill();
                 let status = self.child.wait();
-                panic!("the broker was not ready within {PATIENCE:?} ({status:?})");
+                panic!("the broker was not ready within {TIMEOUT:?} ({status:?})");
             }
         }
     }
@@ -201,7 +201,7 @@ impl Broker {
 
     /// Waits for a line of the log that contains `text`.
     pub fn wait_for_line(&self, text: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.log().contains(text) {
             assert!(Instant::now() < deadline, "no line with `{text}` in:\n{}", self.log());
             thread::sleep(Duration::from_millis(10));
@@ -227,7 +227,7 @@ impl Broker {
     /// Waits for the process to end by itself.
     pub fn wait_for_end(&mut self) -> ExitStatus {
         wait(&mut self.child)
-            .unwrap_or_else(|| panic!("still there after {PATIENCE:?}:\n{}", self.log()))
+            .unwrap_or_else(|| panic!("still there after {TIMEOUT:?}:\n{}", self.log()))
     }
 
     /// Starts the process again after it ended: the same directory, port and flags.
@@ -260,7 +260,7 @@ impl Broker {
     /// As [`Broker::restart`]; how the process ended, if it did so instead of serving.
     pub fn try_restart(&mut self) -> Option<ExitStatus> {
         self.begin_again();
-        match self.heard.recv_timeout(PATIENCE) {
+        match self.heard.recv_timeout(TIMEOUT) {
             Ok(_) => None,
             Err(_) => Some(self.wait_for_end()),
         }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{self, Decodable, Encodable, StrBytes};
 use socket2::{Domain, Socket, Type};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// What a request leaves the broker, so that the broker can still say that its time was over.
 pub const TIMEOUT_MS: i32 = 100_000;
@@ -33,8 +33,8 @@ impl Wire {
 
     /// For a connection that is open already.
     pub fn of(stream: TcpStream) -> Wire {
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Wire { stream, next: 1 }
     }

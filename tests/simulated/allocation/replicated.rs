@@ -18,7 +18,7 @@ use shards::config::{ClusterOptions, Options, PeerOptions};
 use shards::metadata::NodeId;
 
 use crate::job::Job;
-use crate::{frame, OWN, PATIENCE, TOPIC};
+use crate::{frame, OWN, TIMEOUT, TOPIC};
 
 const NODES: [i32; 3] = [1, 2, 3];
 const PARTITIONS: i32 = 64;
@@ -59,7 +59,7 @@ fn send(world: &World, address: SocketAddr, requests: Vec<Bytes>) -> (Vec<Bytes>
         }
         (responses, OWN.get()[0] - before)
     });
-    let (machine, result) = (client.node, client.finish(world, PATIENCE));
+    let (machine, result) = (client.node, client.finish(world, TIMEOUT));
     world.crash(machine, CrashKind::Kill);
     result
 }

@@ -25,7 +25,7 @@ use rt::Shard;
 use crate::cluster::ground::PORT;
 
 /// Virtual time in which a broker without faults must have responded.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Finds the brokers by their ids, which are 1, 2, ...
@@ -40,8 +40,8 @@ impl ClusterClient {
         let address = SocketAddr::new(self.addresses[node - 1], PORT);
         loop {
             let connecting = Client::connect(&self.shard, address, "test");
-            if let Ok(Ok(mut client)) = self.shard.timeout(PATIENCE, connecting).await {
-                let response = self.shard.timeout(PATIENCE, client.call(request, version)).await;
+            if let Ok(Ok(mut client)) = self.shard.timeout(TIMEOUT, connecting).await {
+                let response = self.shard.timeout(TIMEOUT, client.call(request, version)).await;
                 match response.expect("an answer in time") {
                     // A node that waits for its cluster disconnects clients.
                     Err(ClientError::Closed) => {}

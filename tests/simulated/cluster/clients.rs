@@ -24,7 +24,7 @@ use crate::cluster::ground::PORT;
 use crate::cluster::history::{stored, Sent, Shared, Stored};
 
 /// How long these clients wait for a response.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(60);
 /// What a lull adds to a pause at most. It is below the session timeout of group members.
 const LULL_MAX_MS: u64 = 4_000;
@@ -45,7 +45,7 @@ impl ClusterClient {
     pub async fn connect(&self, node: usize) -> Result<Client, Broken> {
         let address = SocketAddr::new(self.addresses[node - 1], PORT);
         let connecting = Client::connect(&self.shard, address, "patient");
-        self.shard.timeout(PATIENCE, connecting).await.map_err(|_| Broken)?.map_err(|_| Broken)
+        self.shard.timeout(TIMEOUT, connecting).await.map_err(|_| Broken)?.map_err(|_| Broken)
     }
 
     /// Asks a node once.
@@ -56,7 +56,7 @@ impl ClusterClient {
         version: i16,
     ) -> Result<R::Response, Broken> {
         let mut client = self.connect(node).await?;
-        let response = self.shard.timeout(PATIENCE, client.call(request, version)).await;
+        let response = self.shard.timeout(TIMEOUT, client.call(request, version)).await;
         response.map_err(|_| Broken)?.map_err(|_| Broken)
     }
 
@@ -173,7 +173,7 @@ impl Writer {
                 return Ok(());
             }
             let receive = connection.receive::<ProduceRequest>(PRODUCE_VERSION);
-            let response = shard.timeout(PATIENCE, receive).await.map_err(|_| Broken)?;
+            let response = shard.timeout(TIMEOUT, receive).await.map_err(|_| Broken)?;
             let response = response.map_err(|_| Broken)?;
             let told = &response.responses[0].partition_responses[0];
             self.on_response(leader, told.error_code, told.base_offset)?;

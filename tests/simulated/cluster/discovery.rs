@@ -211,12 +211,12 @@ fn discovery_of(options: &mut Options) -> &mut DiscoveryOptions {
 
 #[test]
 fn a_node_gives_up_if_that_is_wanted() {
-    let impatient = |node, nodes| {
+    let short_timeout = |node, nodes| {
         let mut options = discovering(node, nodes);
         options.cluster.as_mut().expect("a member").founding_limit = Some(LIMIT / 2);
         options
     };
-    let cluster = Cluster::with_options(5, &[Duration::ZERO], impatient);
+    let cluster = Cluster::with_options(5, &[Duration::ZERO], short_timeout);
     publish(&cluster.world, &ALL[..2]);
     let reason = cluster.await_refusal_of(1);
     assert!(cluster.world.now() >= rt::Instant::from_nanos(0) + LIMIT / 2);

@@ -20,7 +20,7 @@ use crate::cluster::ground::{options, Cluster};
 use crate::seeds::for_seeds;
 
 const PORT: u16 = 8081;
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub fn with_registry(options: Options) -> Options {
@@ -73,7 +73,7 @@ impl ClusterClient {
                 serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()?,
             ))
         };
-        self.shard.timeout(PATIENCE, asking).await.ok()?.filter(|(status, _)| *status < 500)
+        self.shard.timeout(TIMEOUT, asking).await.ok()?.filter(|(status, _)| *status < 500)
     }
 
     /// Repeats a request at any node until it gets a response.

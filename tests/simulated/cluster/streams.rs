@@ -22,7 +22,7 @@ use crate::seeds::for_seeds;
 const GROUP: &str = "application";
 const MEMBERS: usize = 3;
 const LEAVES_ONE_IN: u64 = 6;
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 /// Members may ask nodes that are dead for good, and wait for each of them.
 const SETTLE_LIMIT: Duration = Duration::from_secs(180);
@@ -162,7 +162,7 @@ async fn send(
     }
     let mut connection = client.connect(coordinator.ok_or(Broken)?).await?;
     let call = connection.call(request, 1);
-    client.shard.timeout(PATIENCE, call).await.or(Err(Broken))?.or(Err(Broken))
+    client.shard.timeout(TIMEOUT, call).await.or(Err(Broken))?.or(Err(Broken))
 }
 
 fn simulate(seed: u64) -> Result<usize, String> {

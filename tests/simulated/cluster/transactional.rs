@@ -28,7 +28,7 @@ use crate::cluster::ground::PORT;
 /// The topic for which offsets are committed.
 pub const INPUT: &str = "input";
 pub const TIMEOUT: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_millis(700);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(700);
 const RETRIABLE: [i16; 11] = [3, 6, 7, 14, 15, 16, 19, 20, 51, 56, 88];
 /// A request is copied with a chance of one in this number.
 const COPIED_ONE_IN: u64 = 12;
@@ -97,7 +97,7 @@ impl ClusterClient {
             }
             Some(())
         };
-        let _ = self.shard.timeout(PATIENCE, calls).await;
+        let _ = self.shard.timeout(REQUEST_TIMEOUT, calls).await;
         responses
     }
 

@@ -13,10 +13,11 @@ use crate::connection::{first, Broken, Connection, Reply, Settings};
 pub const GROUP: &str = "readers";
 const TIMEOUT_MS: i32 = 30_000;
 /// Virtual time in which a broker without faults must have responded.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub async fn connect(shard: &Shard, address: SocketAddr) -> Connection {
-    let settings = Settings { client_id: "disk", patience: PATIENCE, timeout_ms: TIMEOUT_MS };
+    let settings =
+        Settings { client_id: "disk", response_timeout: TIMEOUT, timeout_ms: TIMEOUT_MS };
     Connection::open(shard, address, settings).await
 }
 

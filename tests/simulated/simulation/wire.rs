@@ -11,9 +11,9 @@ use rt::Shard;
 use crate::connection::{self, Connection, Settings};
 
 /// How long a client waits for a response before it gives up the connection.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 const SETTINGS: Settings =
-    Settings { client_id: "simulated", patience: PATIENCE, timeout_ms: 3000 };
+    Settings { client_id: "simulated", response_timeout: TIMEOUT, timeout_ms: 3000 };
 pub const NO_ERROR: i16 = 0;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 const EARLIEST: i64 = -2;

@@ -24,9 +24,9 @@ use crate::failure::{Exit, Failure};
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// For how long nodes may start, be silent, or watch the old cluster.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// A restore that reports a problem for this long is left to the operator.
-const PROBLEM_PATIENCE: Duration = Duration::from_secs(15);
+const PROBLEM_TIMEOUT: Duration = Duration::from_secs(15);
 const TOPICS_SHOWN_MAX: usize = 50;
 
 /// The flags that are switches, and their help.
@@ -152,7 +152,7 @@ impl Outcome {
 
 /// Repeats a request while the node says that it may succeed later.
 pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<Response, Failure> {
-    let (mut until, mut told) = (shard.now() + PATIENCE, String::new());
+    let (mut until, mut told) = (shard.now() + TIMEOUT, String::new());
     loop {
         let reason = match http::of_any(shard, bootstrap, "POST", path).await {
             Ok(response) if response.status == 503 && shard.now() < until => {
@@ -167,7 +167,7 @@ pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<
             outcome => return outcome,
         };
         if reason.contains(STILL_LISTING) {
-            until = shard.now() + PATIENCE;
+            until = shard.now() + TIMEOUT;
         }
         if reason != told {
             note(&format!("waiting: {reason}"));
@@ -246,7 +246,7 @@ async fn watch(shard: &Shard, bootstrap: &str, plan: &RestorePlan) -> Result<Out
                 responded_at = shard.now();
                 match &progress.problem {
                     None => sound = responded_at,
-                    Some(problem) if responded_at > sound + PROBLEM_PATIENCE => {
+                    Some(problem) if responded_at > sound + PROBLEM_TIMEOUT => {
                         let message = format!("the restore waits: {}", plain(problem));
                         return Err(Failure::new(Exit::Failed, message).hint(again));
                     }
@@ -256,9 +256,7 @@ async fn watch(shard: &Shard, bootstrap: &str, plan: &RestorePlan) -> Result<Out
                 let done = progress.filled_bytes.min(progress.bytes);
                 meter.copied(done, progress.bytes, left, responded_at);
             }
-            Err(failure) if shard.now() > responded_at + PATIENCE => {
-                return Err(failure.hint(again))
-            }
+            Err(failure) if shard.now() > responded_at + TIMEOUT => return Err(failure.hint(again)),
             Err(_) => {}
         }
         shard.sleep(PAUSE / 2).await;

@@ -16,17 +16,21 @@ pub(crate) struct Fetcher {
     pub metadata: Rc<Metadata>,
     records: fetch::Fetcher,
     /// Whether a request for offsets waits through an outage. A command that has just started waits only for a change of leader.
-    is_patient: bool,
+    waits_through_outages: bool,
 }
 
 impl Fetcher {
-    pub(crate) fn new(metadata: Rc<Metadata>, is_patient: bool, reads_committed: bool) -> Fetcher {
+    pub(crate) fn new(
+        metadata: Rc<Metadata>,
+        waits_through_outages: bool,
+        reads_committed: bool,
+    ) -> Fetcher {
         let records = fetch::Fetcher::new(metadata.clone(), reads_committed);
-        Fetcher { metadata, records, is_patient }
+        Fetcher { metadata, records, waits_through_outages }
     }
 
     pub(crate) async fn fetch(&mut self, places: &Places) -> Result<Responses, Error> {
-        self.is_patient = true;
+        self.waits_through_outages = true;
         let open = places.iter().filter(|(_, place)| !place.is_done());
         self.records.poll(&open.map(|(it, place)| (it.clone(), place.next)).collect()).await
     }
@@ -37,7 +41,8 @@ impl Fetcher {
         partitions: &[Partition],
         time: i64,
     ) -> Result<Offsets, Error> {
-        let limit = if self.is_patient { OUTAGE_LIMIT } else { Session::<Error>::RETRY_LIMIT };
+        let limit =
+            if self.waits_through_outages { OUTAGE_LIMIT } else { Session::<Error>::RETRY_LIMIT };
         let is_retry = Cell::new(false);
         let attempt = async || {
             if is_retry.replace(true) {

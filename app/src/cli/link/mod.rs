@@ -26,7 +26,7 @@ use super::report::Format;
 use crate::failure::Failure;
 
 /// For the election of a controller.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) fn command() -> Command {
@@ -103,7 +103,7 @@ async fn ask<T: DeserializeOwned>(
     method: &str,
     path: &str,
 ) -> Result<Verbatim<T>, Failure> {
-    let until = shard.now() + PATIENCE;
+    let until = shard.now() + TIMEOUT;
     loop {
         let response = http::of_any(shard, &bootstrap(), method, path).await?;
         match response.status {

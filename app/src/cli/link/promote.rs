@@ -53,10 +53,10 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         ("accept_loss", Some(matches.get_flag("accept-loss").to_string())),
     ];
     let (order, status) = (path("promote", &parameters), path("status", &parameters[..1]));
-    let patience = *matches.get_one("timeout").expect("it has a default");
+    let timeout = *matches.get_one("timeout").expect("it has a default");
     let (before, done, after) = on_shard(async move |shard| {
         let before = ask::<AllLinks>(&shard, "GET", &status).await?;
-        let done = promote(&shard, &order, patience).await?;
+        let done = promote(&shard, &order, timeout).await?;
         Ok((before, done, ask::<AllLinks>(&shard, "GET", &status).await.ok()))
     })?;
     after.as_ref().unwrap_or(&before).links.iter().for_each(warn);
@@ -114,9 +114,9 @@ fn warn(link: &LinkStatus) {
 async fn promote(
     shard: &Shard,
     path: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Verbatim<Promotion>, Failure> {
-    let (until, mut told) = (shard.now() + patience, String::new());
+    let (until, mut told) = (shard.now() + timeout, String::new());
     loop {
         let promotion = ask::<Promotion>(shard, "POST", path).await?;
         let Some(reason) = promotion.waiting.as_deref().map(plain) else { return Ok(promotion) };

@@ -24,7 +24,7 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(30);
 /// In a first round over several addresses, so that one that hangs delays the others little.
 const FIRST_LIMIT: Duration = Duration::from_secs(3);
 /// For the election of a leader.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const NO_REGISTRY: &str =
     "start the broker with --schema-registry-port 8081, or name the registry with \
@@ -101,7 +101,7 @@ impl Registry {
         path: &str,
         body: Option<&Value>,
     ) -> Found<T> {
-        let (until, is_repeatable) = (Instant::now() + PATIENCE, method != "DELETE");
+        let (until, is_repeatable) = (Instant::now() + TIMEOUT, method != "DELETE");
         let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
         let mut response = self.send(method, path, &body, is_repeatable)?;
         while (response.status >= 500 || response.status == 429)

@@ -16,7 +16,7 @@ use crate::failure::{Exit, Failure};
 
 /// How long the claim waits for a port in use. After a process that used io_uring was killed, the
 /// kernel closes its sockets with a delay, so an immediate restart would find the port in use.
-const PATIENCE: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 3_000 });
+const TIMEOUT: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 3_000 });
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// What a port is for, which decides where an operator changes it.
@@ -72,7 +72,7 @@ impl PortClaim {
     fn new(bind: IpAddr, port: u16, purpose: Use) -> Result<PortClaim, Failure> {
         let plain = SocketAddr::new(bind, port);
         let wanted = SocketAddr::new(dual_stack(bind), port);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let claimed = loop {
             match claim(wanted) {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {

@@ -17,7 +17,7 @@ use crate::api::Call;
 use crate::error::Result;
 use crate::http::reply::Reply;
 use crate::observe::groups::about;
-use crate::observe::positions::{self, Asked, PAGE_PATIENCE};
+use crate::observe::positions::{self, Asked, PAGE_TIMEOUT};
 use crate::observe::survey::missing;
 
 pub(crate) async fn committed(call: &Call, group: &str) -> Result<Committed> {
@@ -83,7 +83,7 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
     let rows = Vec::from_iter(rows);
     let (total, shown) = (rows.len(), Vec::from_iter(paging.sorted(rows)));
     let asked = Vec::from_iter(shown.iter().map(|it| it.1));
-    let ages = positions::with_ages(console, &asked, PAGE_PATIENCE).await;
+    let ages = positions::with_ages(console, &asked, PAGE_TIMEOUT).await;
     let items = shown.into_iter().zip(ages).map(|((key, asked, position, lag, waits), aged)| {
         json!({
             "topic": key.0,

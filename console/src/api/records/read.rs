@@ -39,7 +39,7 @@ const READING_TIME: Duration = Duration::from_secs(1);
 const NEWEST_TIME: Duration = Duration::from_secs(5);
 /// The last round may decode for so much longer.
 const OVERTIME: Duration = Duration::from_secs(1);
-const TURN_PATIENCE: Duration = Duration::from_secs(10);
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Of one Fetch, and what a partition first gets of it if nothing is searched.
 const FETCH_MAX_BYTES: usize = 2 << 20;
 const PARTITION_BYTES: usize = 32 << 10;
@@ -101,7 +101,7 @@ pub(crate) async fn read(call: Call) -> Result<Reply> {
     let first = shard.random() as usize % reading.lanes.len();
     reading.lanes.rotate_left(first);
     reading.scan.decoding = Decoding::of(&call).await;
-    let turn = shard.timeout(TURN_PATIENCE, console.budgets.reads.acquire(1)).await;
+    let turn = shard.timeout(TURN_TIMEOUT, console.budgets.reads.acquire(1)).await;
     let _turn = turn.map_err(|_| Error::busy())?;
     let (topic, is_backwards) = (reading.start.topic.clone(), reading.lanes[0].is_backwards());
     let continuation = |offsets| Continuation {
@@ -150,8 +150,8 @@ impl Reading {
     }
 
     /// Opens the lanes, again and again until one has records or the time is over.
-    async fn wait(&mut self, call: &Call, patience: Duration) -> Result<()> {
-        let until = call.console.shard().now() + patience;
+    async fn wait(&mut self, call: &Call, timeout: Duration) -> Result<()> {
+        let until = call.console.shard().now() + timeout;
         while self.wait_in_topic(call, until).await?.is_continue() {
             self.start.follow(call.topic(ApiKey::Fetch, &call.name)?)?;
         }

@@ -25,7 +25,7 @@ use crate::error::{Error, Result};
 
 /// The cursor must fit into the address of a request.
 const PARTITIONS_MAX: usize = 500;
-const METADATA_PATIENCE: Duration = Duration::from_secs(5);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Start {
     pub topic: Arc<Topic>,
@@ -117,7 +117,7 @@ impl Start {
         if scope.is_some_and(|it| !it.is_of(topic.id) || !has_partitions) {
             // The node that has written the cursor may have newer metadata than this one.
             let decided = call.console.broker.serve_decided();
-            call.console.shard().timeout(METADATA_PATIENCE, decided).await.map_err(|_| {
+            call.console.shard().timeout(METADATA_TIMEOUT, decided).await.map_err(|_| {
                 Error::unavailable(
                     "This node cannot confirm that the topic has changed. Try again.",
                 )

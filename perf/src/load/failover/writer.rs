@@ -28,7 +28,7 @@ const RECORD_BYTES: usize = 1_024;
 const BATCH_RECORDS_MAX: u64 = 500;
 const TRY_AGAIN: Duration = Duration::from_millis(10);
 /// After this time without a response, the producer begins to ask whether the leader has changed.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 /// Longer than a broker may take to say that a request has timed out.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(35);
 
@@ -145,8 +145,8 @@ impl Writer {
     /// A leader that is cut off may not respond for long, so the producer leaves it once another is named.
     fn await_response(&self, sent_ns: u64, now_ns: u64) -> Result<Next, PerfError> {
         let waited = Duration::from_nanos(now_ns - sent_ns);
-        if waited < PATIENCE {
-            return Ok(Next::WaitUntil(sent_ns + PATIENCE.as_nanos() as u64));
+        if waited < TIMEOUT {
+            return Ok(Next::WaitUntil(sent_ns + TIMEOUT.as_nanos() as u64));
         }
         let Shared { routes, clock, .. } = &*self.shared;
         let interval_ns = TRY_AGAIN.as_nanos() as u64;

@@ -13,7 +13,7 @@ const HEARTBEATS_MIN: usize = 5;
 impl Group {
     /// Called before a tick while messages may be late. It multiplies the timeouts that would depose
     /// a leader whose node is up, and those that would abandon an election, by these factors.
-    pub(crate) fn be_patient(&mut self, with_leader: u8, with_election: u8) {
+    pub(crate) fn extend_timeouts(&mut self, with_leader: u8, with_election: u8) {
         self.rest_soon();
         let raft = &self.raw.raft;
         let has_leader = raft.leader_id != INVALID_ID;
@@ -25,8 +25,8 @@ impl Group {
             _ if !has_leader && raft.term > raft.raft_log.last_term() => with_election,
             _ => 1,
         };
-        self.patient_ticks = (self.patient_ticks + 1) % factor;
-        if self.patient_ticks != 0 {
+        self.extended_ticks = (self.extended_ticks + 1) % factor;
+        if self.extended_ticks != 0 {
             let elapsed = &mut self.raw.raft.election_elapsed;
             *elapsed = elapsed.saturating_sub(1);
         }

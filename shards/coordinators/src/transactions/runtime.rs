@@ -179,15 +179,15 @@ impl Transactions {
     }
 
     /// No transaction of this shard commits until [`Transactions::resume`], or until this time. Waits for the markers of
-    /// earlier commits, unless they have taken longer than `patience`. Returns the partitions whose coordinators have
+    /// earlier commits, unless they have taken longer than `timeout`. Returns the partitions whose coordinators have
     /// all markers, each with its leader epoch.
-    pub async fn pause(&self, until: Instant, patience: Duration) -> Vec<(i32, i32)> {
+    pub async fn pause(&self, until: Instant, timeout: Duration) -> Vec<(i32, i32)> {
         self.pause.begin(until);
         let mut settled = Vec::new();
         for partition in self.led.partitions() {
             let Ok(running) = self.led.find(partition) else { continue };
             let limit = || {
-                running.committing.borrow().values().min().map(|since| until.min(*since + patience))
+                running.committing.borrow().values().min().map(|since| until.min(*since + timeout))
             };
             while let Some(limit) = limit().filter(|limit| self.shard.now() < *limit) {
                 rt::either(running.completed.notified(), self.shard.sleep_until(limit)).await;

@@ -104,7 +104,7 @@ async fn read_offsets(
     let batched = request.clone().with_groups(groups.iter().map(|it| named(&it.name)).collect());
     let versions = BATCHED_VERSION..=BATCHED_VERSION;
     let response =
-        match session.send(Some(broker), &batched, versions, crate::source::PATIENCE).await {
+        match session.send(Some(broker), &batched, versions, crate::source::TIMEOUT).await {
             Err(Error::Unsupported { .. }) => None,
             response => Some(response.map_err(|error| source.explain(&error))?),
         };

@@ -21,7 +21,7 @@ use crate::calls;
 use crate::documents::Plan;
 use crate::source::{refusal, shortened, Described, Source};
 
-const PROBE_PATIENCE: Duration = Duration::from_secs(15);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The bit of Read among the authorized operations.
 const READ: i32 = 1 << 3;
 const BROKER_RESOURCE: i8 = 4;
@@ -59,7 +59,7 @@ impl Survey<'_> {
     pub(crate) async fn complete(&self, plan: &mut Plan, configs: &AllConfigs) {
         let Survey { broker, name, link, .. } = *self;
         let request = (name.to_string(), link.source_cluster.to_string());
-        for (node, failure) in calls::ask_all(broker, &calls::PROBE, &request, PROBE_PATIENCE).await
+        for (node, failure) in calls::ask_all(broker, &calls::PROBE, &request, PROBE_TIMEOUT).await
         {
             let failure: Option<String> = failure.unwrap_or(Some("it does not respond".to_owned()));
             plan.warnings.extend(failure.map(|why| format!("node {node} cannot copy: {why}")));
@@ -194,7 +194,7 @@ impl Survey<'_> {
             Some(sizes.get(name)?.values().map(move |it| it.saturating_mul(replicas)))
         });
         let needed = needed.flatten().fold(0, u64::saturating_add);
-        let free = calls::ask_all(self.broker, &calls::SPACE, &(), PROBE_PATIENCE).await;
+        let free = calls::ask_all(self.broker, &calls::SPACE, &(), PROBE_TIMEOUT).await;
         let free = free.into_iter().map(|it| it.1).sum::<Option<u64>>();
         let free = free.ok_or("a node does not report its free space")?;
         if needed > free {

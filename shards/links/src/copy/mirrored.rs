@@ -37,7 +37,7 @@ const SHOWN_AFTER: Duration = Duration::from_secs(5);
 /// Shorter trouble does not stop a mirror, since a broker of the source may have old metadata.
 const STOP_AFTER: Duration = Duration::from_secs(10);
 /// A partition whose log has no room for so long makes way for the others of its response.
-const APPEND_PATIENCE: Duration = Duration::from_secs(1);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// For so long, the high watermark in a response counts as the source's end.
 const END_VALID_FOR: Duration = Duration::from_secs(1);
 /// It takes 8,192 fillers.
@@ -412,7 +412,7 @@ impl Mirrored {
             partition,
             term,
             goes_on: &goes_on,
-            patience: APPEND_PATIENCE,
+            timeout: APPEND_TIMEOUT,
             validated_from: None,
         };
         let start = data.log_start_offset;
@@ -499,7 +499,7 @@ impl Mirrored {
         source_start: i64,
         lost: Range<i64>,
     ) -> Result<(), Trouble> {
-        let committed = import.broker.shard().timeout(APPEND_PATIENCE, import.committed());
+        let committed = import.broker.shard().timeout(APPEND_TIMEOUT, import.committed());
         committed.await.unwrap_or(Err(AppendError::NoMajority))?;
         let producers = Vec::from_iter(self.partition.borrow().producers().active());
         let mut open = Vec::new();
@@ -559,7 +559,7 @@ impl Mirrored {
             self.note_loss(import.broker, text).await?;
             // Their markers may be gone.
             let aborting =
-                import.broker.shard().timeout(APPEND_PATIENCE, import.abort_open(end + lost));
+                import.broker.shard().timeout(APPEND_TIMEOUT, import.abort_open(end + lost));
             aborting.await.unwrap_or(Err(AppendError::NoMajority))?;
         }
         if offset > end {
@@ -585,7 +585,7 @@ impl Mirrored {
         }
         let stored = broker
             .shard()
-            .timeout(APPEND_PATIENCE, notes::store(broker, vec![note.set(text.clone())]))
+            .timeout(APPEND_TIMEOUT, notes::store(broker, vec![note.set(text.clone())]))
             .await;
         stored.is_ok_and(|it| it.is_ok()).then_some(()).ok_or(Trouble::Passing(text))
     }

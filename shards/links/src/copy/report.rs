@@ -15,8 +15,8 @@ use super::mirrored::is_at_attempt;
 use crate::{calls, Links};
 
 /// For a step of a promotion. The controller asks again.
-const STEP_PATIENCE: Duration = Duration::from_secs(1);
-const NODE_PATIENCE: Duration = Duration::from_secs(3);
+const STEP_TIMEOUT: Duration = Duration::from_secs(1);
+const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Of one partition.
 const OPEN_SHOWN_MAX: usize = 10;
 
@@ -61,7 +61,7 @@ pub(crate) fn is_changing(stage: Stage) -> bool {
 /// The reports of all leaders that respond.
 pub(crate) async fn gather(broker: &Broker, link: &str, only_changing: bool) -> Reports {
     let request = (link.to_owned(), only_changing);
-    let responses = calls::ask_all(broker, &calls::REPORT, &request, NODE_PATIENCE).await;
+    let responses = calls::ask_all(broker, &calls::REPORT, &request, NODE_TIMEOUT).await;
     let mut all =
         Vec::from_iter(responses.into_iter().filter_map(|(_, reports)| reports).flatten());
     all.sort_by_key(|report| report.term);
@@ -85,7 +85,7 @@ async fn of_shard(broker: Broker, (link, only_changing): Request) -> Vec<Report>
     // An earlier leader may have finished the promotion, and clients may have written since.
     let closes = only_changing && led.iter().any(|(mirror, ..)| mirror.stage == Stage::Closing);
     let closes =
-        closes && broker.shard().timeout(STEP_PATIENCE, broker.serve_decided()).await.is_ok();
+        closes && broker.shard().timeout(STEP_TIMEOUT, broker.serve_decided()).await.is_ok();
     let report = async |(mirror, partition, term): &(&Mirror, PartitionRef, Term)| {
         let group = partition.borrow().identity().owner.group;
         let copied = links.partitions.borrow().get(&group).cloned();
@@ -136,7 +136,7 @@ async fn settle(
         partition,
         term,
         goes_on: &goes_on,
-        patience: STEP_PATIENCE,
+        timeout: STEP_TIMEOUT,
         validated_from: None,
     };
     let settling = async {
@@ -151,5 +151,5 @@ async fn settle(
         settling.await.map_err(|error| format!("partition {number}: {error}"))?;
         Ok(confirm_leader(partition).await && partition.borrow().check_open() == Ok(term))
     };
-    broker.shard().timeout(STEP_PATIENCE, confirmed).await.unwrap_or(Ok(false))
+    broker.shard().timeout(STEP_TIMEOUT, confirmed).await.unwrap_or(Ok(false))
 }

@@ -25,7 +25,7 @@ use crate::state::{Counts, State};
 use crate::TOPIC;
 
 /// For a leader. Reading on has no limit.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// However short `delete.retention.ms` is, a node that follows does not start over.
 const ABSENCE_MIN: Duration = Duration::from_secs(60);
@@ -81,7 +81,7 @@ impl Follower {
     /// Reads all that was acknowledged before this call. None if the topic does not exist. It must run to its end.
     pub(crate) async fn catch_up(&self, broker: &Broker) -> Result<Option<Place>> {
         let (shard, (earlier, _)) = (broker.shard(), self.attempts.get());
-        let mut until = shard.now() + PATIENCE;
+        let mut until = shard.now() + TIMEOUT;
         let _turn = self.turn.acquire(1).await;
         while self.attempts.get().1 <= earlier {
             let (attempt, began) = (self.attempts.get().0 + 1, shard.now());
@@ -94,7 +94,7 @@ impl Follower {
                     self.attempts.set((attempt, attempt));
                     self.synced.set(Some(began));
                 }
-                Some(false) => until = shard.now() + PATIENCE,
+                Some(false) => until = shard.now() + TIMEOUT,
                 None => shard.sleep(RETRY_PAUSE).await,
             }
         }
@@ -105,7 +105,7 @@ impl Follower {
     async fn read_on(&self, broker: &Broker) -> Result<Option<bool>> {
         if broker.image().topic(TOPIC).is_none() {
             // Another node may have created it.
-            let Ok(()) = broker.shard().timeout(PATIENCE / 2, broker.serve_decided()).await else {
+            let Ok(()) = broker.shard().timeout(TIMEOUT / 2, broker.serve_decided()).await else {
                 return Ok(None);
             };
         }

@@ -18,7 +18,7 @@ use crate::Registry;
 
 /// A waiting request holds up its connection, also for other topics. This covers a read in another
 /// region; during an election, the client retries instead.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Allows 50 reads in a second, and adds at most this much to the first use of a new schema.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -78,7 +78,7 @@ pub(super) async fn confirm(broker: Broker) -> Confirmation {
         }
         Confirmation::Given(keeper.succeeded.get().1)
     };
-    let confirmation = broker.shard().timeout(PATIENCE, waiting).await;
+    let confirmation = broker.shard().timeout(TIMEOUT, waiting).await;
     keeper.is_failing.set(confirmation.is_err());
     confirmation.unwrap_or(Confirmation::Failed)
 }

@@ -23,7 +23,7 @@ fn the_layout_is_pinned() {
     let crc = crc32c::crc32c(&[&covered[..], b"abc"].concat()).to_le_bytes();
     assert_eq!(batch.take().concat(), [&covered[..], &crc, b"abc"].concat());
 
-    let request = Request { id: 0x0102, patience_ms: 0x0304, kind: 0x0506, body: "x".into() };
+    let request = Request { id: 0x0102, timeout_ms: 0x0304, kind: 0x0506, body: "x".into() };
     let bytes = request.clone().encode().concat();
     assert_eq!(bytes, [2, 1, 0, 0, 0, 0, 0, 0, 4, 3, 0, 0, 6, 5, 0, 0, b'x']);
     assert_eq!(Request::decode(bytes.into()), Ok(request));

@@ -87,8 +87,8 @@ fn every_failure_says_whether_the_request_was_executed() {
     end(begin(2, |shard, net| async move {
         let to = Place::Shard(ShardId(0));
         net.call(TWO, to, 1, Bytes::new(), 5 * SECOND).await.expect("an answer");
-        let call = |node, kind, body: &str, patience| {
-            net.call(NodeId(node), to, kind, Bytes::from(body.to_owned()), patience)
+        let call = |node, kind, body: &str, timeout| {
+            net.call(NodeId(node), to, kind, Bytes::from(body.to_owned()), timeout)
         };
         assert_eq!(call(3, 1, "", SECOND).await, Err(CallError::NoPeer(NodeId(3))));
         assert_eq!(call(2, 9, "", SECOND).await, Err(CallError::Refused(TWO)));
@@ -96,7 +96,7 @@ fn every_failure_says_whether_the_request_was_executed() {
         assert_eq!(call(2, 3, &long, SECOND).await, Err(CallError::LongResponse(TWO)));
         let begun = shard.now();
         let late = call(2, 2, "5000", SECOND).await;
-        assert_eq!(late, Err(CallError::Timeout { node: TWO, patience: SECOND, unsent: false }));
+        assert_eq!(late, Err(CallError::Timeout { node: TWO, timeout: SECOND, unsent: false }));
         assert!(shard.now() - begun < SECOND + Duration::from_millis(1));
         let long = Bytes::from(vec![0; CALL_MAX_BYTES + 1]);
         let refused = net.call(TWO, to, 1, long, SECOND).await;

@@ -16,7 +16,7 @@ use wal::NodeId;
 
 use crate::support::{append, identity, join_with, payload, select, uuid, Event, Record};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Two ports that are free now.
 fn ports() -> [SocketAddr; 2] {
@@ -37,7 +37,7 @@ where
         let record = Record::default();
         let mut config = Config::new(identity(node), ports[node as usize - 1]);
         // A process that must wait for its turn is not silent.
-        config.limits.silent_after = PATIENCE;
+        config.limits.silent_after = TIMEOUT;
         let network = join_with(&shard, config, &[], &record);
         if shard.id() == ShardId(0) {
             let peer = |node: i32| {
@@ -69,16 +69,16 @@ fn two_nodes_talk_over_loopback() {
         let ended = Arc::clone(&ended);
         async move {
             let (own, two) = (u64::from(shard.id().0), NodeId(2));
-            let (place, patience) = (Place::Group(wal::GroupId(own)), PATIENCE);
+            let (place, timeout) = (Place::Group(wal::GroupId(own)), TIMEOUT);
             // The list of peers comes from shard 0.
             let up = async {
                 while !net.is_up(two) {
                     shard.sleep(Duration::from_millis(5)).await;
                 }
             };
-            shard.timeout(patience, up).await.expect("the peer is found");
+            shard.timeout(timeout, up).await.expect("the peer is found");
             let large = Bytes::from(vec![b'x'; 3 << 20]);
-            let response = net.call(two, place, BULK_KINDS | 1, large.clone(), patience).await;
+            let response = net.call(two, place, BULK_KINDS | 1, large.clone(), timeout).await;
             let whole = [format!("2/{own} to 1: ").as_bytes(), &large].concat();
             assert!(response.expect("an answer") == whole, "another answer");
             for index in 1..=200 {
@@ -87,11 +87,11 @@ fn two_nodes_talk_over_loopback() {
                 shard.sleep(Duration::from_micros(200)).await;
             }
             let all = async {
-                while net.call(two, place, 4, Bytes::new(), patience).await != Ok("200".into()) {
+                while net.call(two, place, 4, Bytes::new(), timeout).await != Ok("200".into()) {
                     shard.sleep(Duration::from_millis(5)).await;
                 }
             };
-            shard.timeout(patience, all).await.expect("all messages arrive");
+            shard.timeout(timeout, all).await.expect("all messages arrive");
             ended.fetch_add(1, Ordering::Relaxed);
             let is_gone = || {
                 let changes = select(&record, |got| match got.event {
@@ -105,7 +105,7 @@ fn two_nodes_talk_over_loopback() {
                     shard.sleep(Duration::from_millis(5)).await;
                 }
             };
-            shard.timeout(patience, gone).await.expect("the end of the peer is noticed");
+            shard.timeout(timeout, gone).await.expect("the end of the peer is noticed");
         }
     });
     first.join().expect("node 1");

@@ -14,11 +14,11 @@
 //! retry of its producer's previous batch gets NOT_ENOUGH_REPLICAS once
 //! (`partition/failed_batches.rs`), and so do the batches in flight of a producer without
 //! idempotence (`net/src/retry_order.rs`). A stalled partition fails batches before their timeout
-//! if others need their memory (`patience.rs`). With `acks=0`, such refusals do not close the connection.
+//! if others need their memory (`batch_wait.rs`). With `acks=0`, such refusals do not close the connection.
 
 mod append;
+mod batch_wait;
 mod check;
-mod patience;
 mod queue;
 mod schemas;
 

@@ -20,7 +20,7 @@ use crate::shard::coordination::markers;
 use crate::shard::Broker;
 
 /// How long the commit of a marker may take. The request has no time limit.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Further markers of a request are refused, since each one costs a durable write.
 const MARKERS_MAX: usize = 1_000;
 
@@ -100,7 +100,7 @@ async fn write(
         return Err(ErrorCode::InvalidProducerEpoch);
     }
     let written =
-        broker.shard().timeout(PATIENCE, markers::write(&broker, &partition, decision)).await;
+        broker.shard().timeout(TIMEOUT, markers::write(&broker, &partition, decision)).await;
     written.map_err(|_| ErrorCode::RequestTimedOut)?.map(drop).map_err(|error| match error {
         MarkerError::Unavailable => ErrorCode::NotLeaderOrFollower,
         MarkerError::ProducerFenced => ErrorCode::InvalidProducerEpoch,

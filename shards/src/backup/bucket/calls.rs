@@ -33,7 +33,7 @@ pub(crate) const HANDLERS: &[RpcHandler] = crate::rpcs! { broker;
     PROGRESS, Meta, restore => progress_here(&broker, restore).await;
 };
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// For the requests that an upload has begun when its time is over.
 const LAST_REQUESTS: Duration = Duration::from_secs(900);
 /// How often a caller looks whether the node is still there.
@@ -61,7 +61,7 @@ pub(crate) async fn step(broker: &Broker, node: NodeId, cut: u64, step: Step) ->
 }
 
 pub(crate) async fn follow(broker: &Broker, node: NodeId, failure: Option<&str>) {
-    ask(broker, node, &FOLLOW, &failure.map(str::to_owned), PATIENCE).await;
+    ask(broker, node, &FOLLOW, &failure.map(str::to_owned), TIMEOUT).await;
 }
 
 /// Tells all nodes how far the stop of these nodes is. Returns whether each has responded.
@@ -74,7 +74,7 @@ pub(crate) async fn hold(broker: &Broker, stopping: &[NodeId], stage: hold::Stag
 
 pub(crate) async fn standings(broker: &Broker, node: NodeId, cut: u64) -> Option<Standings> {
     let StandingsResponse { first_unknown, replicas } =
-        ask(broker, node, &STANDINGS, &cut, PATIENCE).await?;
+        ask(broker, node, &STANDINGS, &cut, TIMEOUT).await?;
     Some(Standings { first_unknown, replicas: replicas.into_iter().collect() })
 }
 
@@ -86,15 +86,15 @@ pub(crate) async fn upload(
 ) -> Result<Report, NoUpload> {
     let request =
         UploadRequest { cut, number: catalog.number(), crc: catalog.crc, groups: groups.to_vec() };
-    let patience = broker.bucket().map_or(PATIENCE, upload::time_limit) + LAST_REQUESTS;
-    let outcome = ask(broker, node, &UPLOAD, &request, patience).await;
+    let timeout = broker.bucket().map_or(TIMEOUT, upload::time_limit) + LAST_REQUESTS;
+    let outcome = ask(broker, node, &UPLOAD, &request, timeout).await;
     outcome.unwrap_or_else(|| Err(NoUpload::Failed("it does not respond".to_owned())))
 }
 
 /// What all nodes that respond have done for a restore.
 pub(crate) async fn progress(broker: &Broker, restore: u64) -> Progress {
     let asks =
-        live_nodes(broker).into_iter().map(|node| ask(broker, node, &PROGRESS, &restore, PATIENCE));
+        live_nodes(broker).into_iter().map(|node| ask(broker, node, &PROGRESS, &restore, TIMEOUT));
     let mut all = Progress::default();
     for progress in rt::join_all(asks).await.into_iter().flatten() {
         all.merge(progress);
@@ -112,13 +112,13 @@ async fn ask<Q, R>(
     node: NodeId,
     rpc: &Rpc<Q, R>,
     request: &Q,
-    patience: Duration,
+    timeout: Duration,
 ) -> Option<R> {
     if node == broker.node_id() {
         return rpc.send_to_self(broker, META_SHARD, request).await;
     }
     let call =
-        rpc.send(broker.nodes().network()?, node, Place::Shard(META_SHARD), request, patience);
+        rpc.send(broker.nodes().network()?, node, Place::Shard(META_SHARD), request, timeout);
     let gone = async {
         while broker.nodes().is_alive(node) {
             broker.shard().sleep(LIFE_CHECK).await;

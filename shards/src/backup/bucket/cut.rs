@@ -79,8 +79,8 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
             offsets_noted: None,
             is_uploading: false,
         }));
-        let patience = broker.timings().cut_markers_wait;
-        coordinators = broker.transactions().pause(now + PAUSE_MAX, patience).await;
+        let timeout = broker.timings().cut_markers_wait;
+        coordinators = broker.transactions().pause(now + PAUSE_MAX, timeout).await;
     }
     let mut cut = bucket.cut.borrow_mut();
     let Some(cut) = cut.as_mut().filter(|cut| cut.id == id) else { return false };

@@ -157,12 +157,12 @@ struct Target {
 
 impl Target {
     fn import<'a>(&'a self, broker: &'a Broker) -> Import<'a> {
-        let (partition, term, patience) = (&self.partition, self.term, Duration::MAX);
+        let (partition, term, timeout) = (&self.partition, self.term, Duration::MAX);
         let (goes_on, validated_from) = (
             &|it: &crate::partition::Partition| it.config().is_restoring,
             self.state.validated_from,
         );
-        Import { broker, partition, term, goes_on, patience, validated_from }
+        Import { broker, partition, term, goes_on, timeout, validated_from }
     }
 
     fn open_transactions(&self) -> Vec<ActiveProducer> {

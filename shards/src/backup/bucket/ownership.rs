@@ -17,7 +17,7 @@ use crate::shard::Broker;
 
 /// A mark keeps so many attempts, whose requests may still take effect.
 const ATTEMPTS_MAX: usize = 16;
-const METADATA_PATIENCE: Duration = Duration::from_secs(5);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) type Mark = Option<Arc<BackupMark>>;
 
@@ -106,7 +106,7 @@ async fn by_points(
 }
 
 async fn catch_up(broker: &Broker) -> Result<(), Error> {
-    let caught_up = broker.shard().timeout(METADATA_PATIENCE, serve_decided(broker)).await;
+    let caught_up = broker.shard().timeout(METADATA_TIMEOUT, serve_decided(broker)).await;
     caught_up.map_err(|_| Error::Unavailable("the metadata has no leader".to_owned()))
 }
 

@@ -29,7 +29,7 @@ const SWEEP_AFTER_SEALS: u32 = 24;
 /// One step of a sweep replaces about this many remote segments.
 const SWEPT_AT_ONCE: u64 = 4;
 /// A sweep or a cut is given up after this time, and ten intervals, without progress.
-const SWEEP_PATIENCE: Duration = Duration::from_secs(60);
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Fewer intervals without a consistent point are no pause of the backup.
 const PAUSE_INTERVALS: u32 = 3;
 
@@ -160,7 +160,7 @@ impl Upload<'_> {
             || state.sealed_bytes > 2 * local
             || (is_late && state.sealed_bytes + state.packed_bytes > local);
         let began = running.map(|sweep| sweep.began).or(is_due.then_some(self.born))?;
-        let until = self.broker.shard().now() + self.bucket.patience();
+        let until = self.broker.shard().now() + self.bucket.timeout();
         sweeps.insert(job.group, Sweep { term: job.note.term, began, until });
         Some(began)
     }
@@ -319,7 +319,7 @@ impl Bucket {
         groups.insert(group);
         self.swept.borrow_mut().remove(&group);
         // No upload follows a cut whose driver has gone.
-        let is_stale = |began: Instant| began + self.patience() < broker.shard().now();
+        let is_stale = |began: Instant| began + self.timeout() < broker.shard().now();
         self.cut.borrow_mut().take_if(|cut| !cut.is_uploading && is_stale(cut.began));
         let noted = self
             .cut
@@ -334,8 +334,8 @@ impl Bucket {
     }
 
     /// For how long compaction waits for a sweep or an upload that makes no progress.
-    fn patience(&self) -> Duration {
-        SWEEP_PATIENCE + 10 * self.options.interval
+    fn timeout(&self) -> Duration {
+        SWEEP_TIMEOUT + 10 * self.options.interval
     }
 
     /// Whether these remote segments are known to have nothing that compaction has removed.

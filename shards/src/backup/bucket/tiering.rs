@@ -15,7 +15,7 @@ use super::scrub::{self, Fault};
 use super::Bucket;
 use crate::partition::control::Control;
 use crate::partition::PartitionRef;
-use crate::shard::replicas::upkeep::{move_start, MANIFEST_PATIENCE};
+use crate::shard::replicas::upkeep::{move_start, MANIFEST_TIMEOUT};
 use crate::shard::Broker;
 
 /// One step of local retention reads back so many remote segments, and so many at the same time.
@@ -68,7 +68,7 @@ async fn step(broker: &Broker, bucket: &Bucket, partition: &PartitionRef) -> Res
         return Ok(false);
     }
     let committed = partition.borrow_mut().wait_for_appended();
-    let _ = broker.shard().timeout(MANIFEST_PATIENCE, committed).await;
+    let _ = broker.shard().timeout(MANIFEST_TIMEOUT, committed).await;
     Ok(partition.borrow().local_start() > from)
 }
 

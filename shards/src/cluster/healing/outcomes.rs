@@ -19,7 +19,7 @@ use crate::shard::Broker;
 
 pub(crate) const DESCRIBE: Rpc<GroupId, Description> = Rpc::binary(RpcId::DescribeCommittedLog);
 pub(crate) const LEARN: Rpc<(GroupId, Description), ()> = Rpc::binary(RpcId::LearnCommittedLog);
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Only the last leader epochs are described, so that they fit into a call.
 const EPOCHS_MAX: usize = 1_000;
 
@@ -53,7 +53,7 @@ async fn send<Q, R>(
     request: &Q,
 ) -> Option<R> {
     match broker.nodes().network().filter(|_| node != broker.node_id()) {
-        Some(network) => rpc.send(network, node, Place::Group(group), request, PATIENCE).await.ok(),
+        Some(network) => rpc.send(network, node, Place::Group(group), request, TIMEOUT).await.ok(),
         None => rpc.send_to_self(broker, broker.shard_of(group), request).await,
     }
 }

@@ -74,7 +74,7 @@ pub(crate) async fn order(
     if is_joining(broker, node) {
         return Err(ReplaceError::Joining(node));
     }
-    give_up(broker, Origin::Request, node, accepts_loss, revival::PATIENCE).await
+    give_up(broker, Origin::Request, node, accepts_loss, revival::TIMEOUT).await
 }
 
 /// Whether a replacement has just been admitted and has not connected yet. Its silence does not show that it is dead.
@@ -131,7 +131,7 @@ async fn stalled_without(
     broker: &Broker,
     image: &Image,
     node: NodeId,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<Stalled>, ReplaceError> {
     let check_silent = || match broker.nodes().may_serve(&broker.image(), node) {
         true => Err(ReplaceError::Running(node)),
@@ -139,7 +139,7 @@ async fn stalled_without(
     };
     check_silent()?;
     let groups = partitions_on(image, node).map(|partition| partition.group).collect();
-    let stalled = revival::stalled(broker, groups, Some(node), patience).await;
+    let stalled = revival::stalled(broker, groups, Some(node), timeout).await;
     // It may have been paused.
     check_silent()?;
     Ok(stalled)
@@ -162,13 +162,13 @@ async fn give_up(
     origin: Origin,
     node: NodeId,
     accepts_loss: bool,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<String>, ReplaceError> {
     let image = broker.image();
     let unknown = SubmitError::Refused(MetaError::UnknownBroker(node));
     let node_uuid = image.member(node).ok_or(unknown)?.uuid;
     let submit = |command| broker.submit_for(origin, command);
-    let stalled = stalled_without(broker, &image, node, patience).await?;
+    let stalled = stalled_without(broker, &image, node, timeout).await?;
     if image.format_level() < HEALING_LEVEL {
         if let Some(first) = stalled.first().filter(|_| !accepts_loss) {
             return Err(ReplaceError::NeededForGood {

@@ -20,7 +20,7 @@ pub(crate) use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::Broker;
 
 /// An election takes less time. Only a partition that has no majority for so long counts as stalled.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(4);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(250);
 /// Partitions in one command, so that it is never too long.
 const PARTITIONS_MAX: usize = 500;
@@ -114,19 +114,19 @@ impl Stalled {
     }
 }
 
-/// The partitions among `groups` that have no majority without a node, after `patience` at the latest.
+/// The partitions among `groups` that have no majority without a node, after `timeout` at the latest.
 pub(crate) async fn stalled(
     broker: &Broker,
     mut groups: Vec<GroupId>,
     without: Option<NodeId>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Vec<Stalled> {
     let since = broker.shard().now();
     loop {
         let image = broker.image();
         let survey = Survey::of(broker, &image, &groups).await;
         groups.retain(|group| !survey.has_majority(*group, without));
-        if groups.is_empty() || broker.nodes().awake(since, broker.shard().now()) >= patience {
+        if groups.is_empty() || broker.nodes().awake(since, broker.shard().now()) >= timeout {
             let left = |group| Stalled::of(&image, &survey, group, without);
             return groups.into_iter().filter_map(left).collect();
         }

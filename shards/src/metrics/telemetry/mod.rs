@@ -38,7 +38,7 @@ pub(crate) const PUSH_MAX_BYTES: usize = 1 << 20;
 const DECOMPRESSED_MAX_BYTES: usize = 16 << 20;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A push delays the later responses of its connection, so it waits no longer for its turn.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 const DECODE_TIMEOUT: Duration = Duration::from_secs(1);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -104,7 +104,7 @@ async fn take(broker: &Broker, client: &Client, push: Push) -> Result<(), ErrorC
     }
     let (monitoring, interval) =
         (Monitoring::of(broker), Duration::from_millis(wanted.interval_ms as u64));
-    let turn = shard.timeout(PATIENCE, monitoring.telemetry.decoder.acquire(1)).await;
+    let turn = shard.timeout(TIMEOUT, monitoring.telemetry.decoder.acquire(1)).await;
     let _turn = turn.map_err(|_| ErrorCode::ThrottlingQuotaExceeded)?;
     let decode = move || match net::decompress::decompress(
         push.codec,

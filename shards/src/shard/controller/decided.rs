@@ -17,7 +17,7 @@ pub(crate) const DECIDED: Rpc<(), Index> = Rpc::binary(RpcId::CommitIndex);
 
 /// Between two attempts to learn how far the log is decided, and the time for one.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a node that cannot serve says why.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -79,7 +79,7 @@ async fn ask_decided(broker: &Broker) -> Option<Index> {
     let node = broker.cluster().node_of(META_GROUP, leader)?;
     let place = Place::Shard(META_SHARD);
     let network = broker.nodes().network()?;
-    DECIDED.send(network, node, place, &(), CATCH_UP_PATIENCE).await.ok()
+    DECIDED.send(network, node, place, &(), CATCH_UP_TIMEOUT).await.ok()
 }
 
 #[cfg(test)]

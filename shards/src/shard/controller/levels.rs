@@ -21,7 +21,7 @@ use crate::shard::{Broker, META_SHARD};
 /// Release 26be897 rejects it, which means level 0.
 pub(crate) const RELEASE: Rpc<(), Release> = Rpc::binary(RpcId::Release);
 /// How long a raise waits for the response of a member.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest version that another node may name.
 const VERSION_MAX_BYTES: usize = 64;
 
@@ -80,13 +80,13 @@ impl Broker {
         self.options().healing.refill_replicas && self.nodes().format_level().get() >= HEALING_LEVEL
     }
 
-    /// What these nodes run, as far as they respond within `patience`.
+    /// What these nodes run, as far as they respond within `timeout`.
     pub(crate) async fn releases(
         &self,
         nodes: Vec<NodeId>,
-        patience: Duration,
+        timeout: Duration,
     ) -> BTreeMap<NodeId, Release> {
-        let ask = |node| (node, self.shard().spawn(release_of(self.clone(), node, patience)));
+        let ask = |node| (node, self.shard().spawn(release_of(self.clone(), node, timeout)));
         let mut releases = BTreeMap::new();
         for (node, asking) in nodes.into_iter().map(ask).collect::<Vec<_>>() {
             releases.extend(asking.await.map(|release| (node, release)));
@@ -133,18 +133,18 @@ impl Broker {
     }
 }
 
-async fn release_of(broker: Broker, node: NodeId, patience: Duration) -> Option<Release> {
+async fn release_of(broker: Broker, node: NodeId, timeout: Duration) -> Option<Release> {
     if node == broker.node_id() {
         return Some(Release::own());
     }
     let (network, place) = (broker.nodes().network()?, Place::Shard(META_SHARD));
-    RELEASE.send(network, node, place, &(), patience).await.ok()
+    RELEASE.send(network, node, place, &(), timeout).await.ok()
 }
 
 async fn require_support(broker: &Broker, level: u16) -> Result<(), MetaError> {
     let members = || broker.image().members().map(|member| member.node).collect::<Vec<_>>();
     let asked = members().into_iter().chain([broker.node_id()]).collect();
-    let releases = broker.releases(asked, PATIENCE).await;
+    let releases = broker.releases(asked, TIMEOUT).await;
     if let Some((&node, release)) = releases.iter().find(|(_, it)| it.format_level_max < level) {
         let (version, known) = (release.version.clone(), release.format_level_max);
         return Err(MetaError::TooOld { node, version, known, level });

@@ -15,7 +15,7 @@ use crate::shard::{Broker, META_SHARD};
 
 /// A follower rejects it, and so does release 26be897. Then the sender reports what it knows itself.
 pub(crate) const QUORUM: Rpc<(), Quorum> = Rpc::binary(RpcId::DescribeQuorum);
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The group of `__meta`, for DescribeQuorum. Offsets are Raft indexes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub(crate) async fn describe(broker: &Broker) -> Quorum {
     let known = known_here(broker);
     let leader = known.leader.filter(|leader| *leader != broker.node_id());
     let Some((leader, network)) = leader.zip(broker.nodes().network()) else { return known };
-    let response = QUORUM.send(network, leader, Place::Shard(META_SHARD), &(), PATIENCE).await;
+    let response = QUORUM.send(network, leader, Place::Shard(META_SHARD), &(), TIMEOUT).await;
     let Ok(mut quorum) = response else { return known };
     let image = broker.image();
     quorum.leader = Some(leader);

@@ -26,7 +26,7 @@ use crate::shard::{Broker, META_SHARD};
 
 /// The request names the corrupt replica. A follower rejects it.
 pub(crate) const BARRIER: Rpc<ReplicaId, Barrier> = Rpc::binary(RpcId::MetadataBarrier);
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Members contact a node that they miss every second. One that knows of none after this time has no source.
@@ -159,7 +159,7 @@ async fn fetch(broker: &Broker, node: NodeId) -> Option<(Index, RaftHead, Bytes)
     let (network, place) = (broker.nodes().network()?, Place::Shard(META_SHARD));
     let replica = broker.controller().owner.replica;
     let Barrier { acknowledged, snapshot_bytes, head } =
-        BARRIER.send(network, node, place, &replica, PATIENCE).await.ok()?;
+        BARRIER.send(network, node, place, &replica, TIMEOUT).await.ok()?;
     let (index, mut arrived) = (head.hard_state.commit, Arrived::default());
     let stored = async {
         fetch_from(broker, node, (index, snapshot_bytes), &mut arrived).await?;

@@ -31,7 +31,7 @@ pub(crate) const PIECE: Rpc<(Index, u64), Bytes> = Rpc::binary(RpcId::SnapshotCh
 /// The longest response to it.
 const PIECE_MAX_BYTES: usize = 256 << 10;
 /// The time for one piece. If it is not enough, a leader offers its snapshot again.
-const PIECE_PATIENCE: Duration = Duration::from_secs(10);
+const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The snapshot that the group's checkpoint names.
 pub(super) struct Current {
@@ -353,7 +353,7 @@ pub(super) async fn fetch_from(
     let network = broker.nodes().network().ok_or("this node has no peers")?;
     let piece_at = async |position| {
         let place = Place::Shard(META_SHARD);
-        let piece = PIECE.send(network, node, place, &(index, position), PIECE_PATIENCE).await;
+        let piece = PIECE.send(network, node, place, &(index, position), PIECE_TIMEOUT).await;
         piece.map_err(|error| error.to_string())
     };
     let done = arrived.complete(length, piece_at).await;

@@ -29,7 +29,7 @@ const LEADER_LIMIT: Duration = Duration::from_secs(10);
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 /// For how long the leader is given to carry the command out.
-const LEADER_PATIENCE: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a node with an open Raft port refuses what would give a stranger rights.
 pub const UNTRUSTED: &str =
@@ -73,7 +73,7 @@ pub(crate) async fn submit(
         };
         let node = leader.and_then(|id| broker.cluster().node_of(META_GROUP, id));
         if let Some(node) = node.filter(|node| *node != broker.node_id()) {
-            match propose_at(broker, node, command.clone(), LEADER_PATIENCE).await {
+            match propose_at(broker, node, command.clone(), LEADER_TIMEOUT).await {
                 Ok(placed) => return controller.audited_outcome(placed, entries).await,
                 Err(Unplaced::Failed(error)) => {
                     let failed = Err(error);
@@ -220,16 +220,16 @@ pub(crate) async fn propose_here(
     }
 }
 
-/// Has another node propose a command, for as long as `patience` lasts.
+/// Has another node propose a command, for as long as `timeout` lasts.
 async fn propose_at(
     broker: &Broker,
     node: NodeId,
     command: Bytes,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Placed, Unplaced> {
     let Some(network) = broker.nodes().network() else { return Err(Unplaced::NotLeader) };
     let place = Place::Shard(META_SHARD);
-    let error = match PROPOSE.send(network, node, place, &command, patience).await {
+    let error = match PROPOSE.send(network, node, place, &command, timeout).await {
         Ok(placed) => return placed,
         Err(RpcError::Malformed(error)) => {
             SubmitError::Unavailable(format!("node {node} gave a malformed response: {error}"))

@@ -11,7 +11,7 @@ use rt::Instant;
 use wal::GroupId;
 
 /// Enough for the three lookups of a librdkafka transaction, and for its back-offs between them.
-const PATIENCE: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(7);
 
 /// For partitions of `__consumer_offsets` without a leader: the last leader's epoch, and when lookups stop waiting.
 #[derive(Default)]
@@ -22,7 +22,7 @@ impl AwaitedElections {
     pub(crate) fn deadline(&self, partition: GroupId, epoch: i32, now: Instant) -> Instant {
         let mut all = self.0.borrow_mut();
         let awaited = all.get(&partition).copied().filter(|(known, _)| *known == epoch);
-        let awaited = awaited.unwrap_or((epoch, now + PATIENCE));
+        let awaited = awaited.unwrap_or((epoch, now + TIMEOUT));
         all.insert(partition, awaited);
         awaited.1
     }

@@ -18,7 +18,7 @@ use crate::partition::PartitionRef;
 use crate::shard::rpc::{serve_here, Reader, Rpc, RpcId, Serve, Wire};
 use crate::shard::Broker;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Its handler gets the partition and the request, and runs on the shard that leads the partition.
 pub type LeaderRpc<Q, R> = Rpc<Q, R, ToLeader>;
@@ -70,7 +70,7 @@ fn send(broker: &Broker, group: GroupId, id: RpcId, request: &Bytes) -> LocalFut
         let request = addressed(group, term, request);
         return Box::pin(async move {
             let responding = serve_here(&broker, broker.shard_of(group), id, request);
-            broker.shard().timeout(PATIENCE, responding).await.ok()?
+            broker.shard().timeout(TIMEOUT, responding).await.ok()?
         });
     }
     let leader = broker.nodes().leader_of(group);
@@ -78,7 +78,7 @@ fn send(broker: &Broker, group: GroupId, id: RpcId, request: &Bytes) -> LocalFut
     Box::pin(async move {
         let (node, request) = remote?;
         let network = broker.nodes().network()?;
-        network.call(node, Place::Group(group), id as u16, request, PATIENCE).await.ok()
+        network.call(node, Place::Group(group), id as u16, request, TIMEOUT).await.ok()
     })
 }
 

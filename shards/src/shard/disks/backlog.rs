@@ -159,8 +159,8 @@ impl Directory {
         let since = |group| self.blocked_since.get(&group).copied().unwrap_or(now);
         self.blocked_since = stuck.map(|it| (it.group, since(it.group))).collect();
         let lacks_room = self.ledger.is_pressing(self.ledger.balance(Account::Blocked));
-        let patience = if lacks_room { SPEED_WINDOW } else { BLOCKED_TOO_LONG };
-        let long = self.blocked_since.iter().filter(|(_, since)| now >= **since + patience);
+        let timeout = if lacks_room { SPEED_WINDOW } else { BLOCKED_TOO_LONG };
+        let long = self.blocked_since.iter().filter(|(_, since)| now >= **since + timeout);
         long.map(|(group, _)| *group).collect()
     }
 

@@ -91,10 +91,10 @@ struct Gauge {
 async fn spaces(broker: &Broker, gauges: &mut [Gauge]) -> io::Result<Vec<rt::Space>> {
     let (shard, mut all) = (broker.shard(), Vec::new());
     for (data, Gauge { known, pending }) in broker.directories().iter().cloned().zip(gauges) {
-        let patience = if pending.is_some() { CHECK_MIN } else { CHECK_MAX };
+        let timeout = if pending.is_some() { CHECK_MIN } else { CHECK_MAX };
         let measure = || shard.spawn(async move { data.space().await });
         let mut task = pending.take().unwrap_or_else(measure);
-        let space = match (shard.timeout(patience, &mut task).await, *known) {
+        let space = match (shard.timeout(timeout, &mut task).await, *known) {
             (Ok(measured), _) => measured?,
             (Err(_), None) => task.await?,
             (Err(_), Some(known)) => {

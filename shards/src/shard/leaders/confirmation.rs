@@ -26,7 +26,7 @@ pub(crate) const GROUPS_MAX: usize = 1024;
 /// Rounds of Raft groups for one request. More would count as an overload of the shard.
 const ROUNDS_AT_ONCE: usize = 128;
 /// Beyond three round trips. An isolated leader learns its fate only from the round that follows.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 
 pub(crate) struct Leadership {
     group: GroupId,
@@ -101,8 +101,8 @@ async fn ask(
         .iter()
         .map(|&(_, group, Claim { leader, term, .. })| Leadership { group, leader, term })
         .collect();
-    let (place, patience) = (Place::Group(claims[0].1), PATIENCE + 3 * broker.timings().round_trip);
-    let response = WITNESS.send(network, node, place, &request, patience).await;
+    let (place, timeout) = (Place::Group(claims[0].1), TIMEOUT + 3 * broker.timings().round_trip);
+    let response = WITNESS.send(network, node, place, &request, timeout).await;
     let Ok(Uncounted(replicas)) = response else { return Vec::new() };
     claims.iter().map(|(at, ..)| *at).zip(replicas).filter(|(_, it)| it.0 != 0).collect()
 }

@@ -21,7 +21,7 @@ pub(crate) const HEARSAY: Rpc<Vec<NodeId>, Heard> = Rpc::binary(RpcId::RelayLead
 
 /// Between two requests while nodes are silent.
 const INTERVAL: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Nodes that are up, each with what it leads.
 type Heard = Vec<(NodeId, Vec<Led>)>;
@@ -51,7 +51,7 @@ async fn ask(broker: &Broker) -> Option<Heard> {
     if silent.is_empty() || !network.is_up(asked) {
         return None;
     }
-    HEARSAY.send(network, asked, Place::Shard(META_SHARD), &silent, PATIENCE).await.ok()
+    HEARSAY.send(network, asked, Place::Shard(META_SHARD), &silent, TIMEOUT).await.ok()
 }
 
 fn note(broker: &Broker, heard: &Heard) {

@@ -24,7 +24,7 @@ const KEPT_FOR: Duration = Duration::from_secs(300);
 /// Groups that move at the same time: each refuses appends for a moment.
 const AT_ONCE: usize = 32;
 /// For one group; a replica that lacks much gives up earlier.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two attempts, and two looks at who leads.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -66,7 +66,7 @@ impl Broker {
         let (shard, mut results) = (self.shard(), Vec::with_capacity(moves.len()));
         let until = shard.now() + limit;
         for some in moves.chunks(AT_ONCE) {
-            let left = until.saturating_since(shard.now()).min(PATIENCE);
+            let left = until.saturating_since(shard.now()).min(TIMEOUT);
             let moving = some.iter().map(|wanted| async move {
                 let moved = shard.timeout(left, move_leader(self, *wanted)).await;
                 moved.unwrap_or(Err(MoveError::TimedOut(wanted.to)))
@@ -89,7 +89,7 @@ async fn move_leader(broker: &Broker, wanted: LeaderMove) -> Result<(), MoveErro
     } else {
         let network = broker.nodes().network().ok_or(MoveError::NoLeader)?;
         let place = Place::Group(group);
-        let response = HAND_OVER.send(network, leader, place, &wanted, PATIENCE).await;
+        let response = HAND_OVER.send(network, leader, place, &wanted, TIMEOUT).await;
         if let Transfer::Refused(reason) = response.map_err(|error| refused(error.to_string()))? {
             return Err(refused(reason));
         }
@@ -115,7 +115,7 @@ async fn hand_over(broker: &Broker, wanted: LeaderMove) -> Result<(), String> {
     broker.nodes().keep(group, None);
     if is_kept {
         let network = broker.nodes().network().ok_or("this node stands alone")?;
-        let told = KEEP.send(network, to, Place::Group(group), &group, PATIENCE).await;
+        let told = KEEP.send(network, to, Place::Group(group), &group, TIMEOUT).await;
         told.map_err(|error| error.to_string())?;
     }
     loop {

@@ -25,7 +25,7 @@ pub(crate) const REACH: Rpc<Probe, Reached> = Rpc::binary(RpcId::Reach);
 /// Between two looks at the followers. What two of them miss is not reached.
 const INTERVAL: Duration = Duration::from_millis(1500);
 /// For a response that needs no other node.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
 pub(crate) enum Probe {
@@ -174,9 +174,9 @@ async fn reached(broker: &Broker) -> BTreeSet<NodeId> {
 async fn ask(broker: &Broker, node: NodeId, probe: Probe) -> Option<Reached> {
     let network = broker.nodes().network().expect("a member of a cluster");
     let timeout = match probe {
-        Probe::AreYouThere => PATIENCE,
+        Probe::AreYouThere => TIMEOUT,
         // It has to ask the others, too.
-        Probe::WhomDoYouReach => 3 * PATIENCE,
+        Probe::WhomDoYouReach => 3 * TIMEOUT,
     };
     REACH.send(network, node, Place::Shard(META_SHARD), &probe, timeout).await.ok()
 }

@@ -26,7 +26,7 @@ pub(crate) const PROGRESS: Rpc<Owner, Progress> = Rpc::binary(RpcId::CompactionP
 /// space, has a prompt effect.
 const PAUSE_STEP: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -258,7 +258,7 @@ async fn ask_all(broker: &Broker, log: &PartitionLog) -> Option<Others> {
 async fn ask(broker: &Broker, group: GroupId, replica: &Replica) -> Option<Progress> {
     let network = broker.nodes().network().filter(|network| network.is_up(replica.node))?;
     let owner = Owner { group, replica: replica.id };
-    PROGRESS.send(network, replica.node, Place::Group(group), &owner, PATIENCE).await.ok()
+    PROGRESS.send(network, replica.node, Place::Group(group), &owner, TIMEOUT).await.ok()
 }
 
 /// Responds to another node.

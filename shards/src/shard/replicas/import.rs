@@ -29,7 +29,7 @@ pub struct Import<'a> {
     /// Asked before each entry.
     pub goes_on: &'a dyn Fn(&Partition) -> bool,
     /// How long an entry waits for room in the log.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// From which offset on the batches of the other log are known to be validated.
     pub validated_from: Option<i64>,
 }
@@ -133,7 +133,7 @@ impl Import<'_> {
                 _ => Err(AppendError::NotLeader),
             };
             match outcome {
-                Err(AppendError::Full(_)) if waited < self.patience => waited += FULL_PAUSE,
+                Err(AppendError::Full(_)) if waited < self.timeout => waited += FULL_PAUSE,
                 outcome => return outcome,
             }
             self.broker.shard().sleep(FULL_PAUSE).await;

@@ -25,7 +25,7 @@ pub(crate) const BATCHES: Rpc<BatchesRequest, Bytes> = Rpc::binary(RpcId::Compac
 /// The longest piece of the states in a response.
 const PIECE_MAX_BYTES: usize = 1 << 20;
 /// For a piece of the usual size.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// A call waits for a throttle at most so often and so long.
 const THROTTLED_PAUSES: u32 = 10;
 const THROTTLED_PAUSE: Duration = Duration::from_millis(10);
@@ -49,7 +49,7 @@ pub(super) struct OtherReplicas {
     shards: u64,
     disk_reserve_bytes: u64,
     /// Longer pieces get more time, so that a slow link is enough for them too.
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl OtherReplicas {
@@ -59,7 +59,7 @@ impl OtherReplicas {
             metadata: broker.metadata().clone(),
             shards: broker.shard().count().into(),
             disk_reserve_bytes: broker.options().disk_reserve_bytes,
-            patience: PATIENCE * broker.timings().piece_bytes.div_ceil(log::PIECE_BYTES) as u32,
+            timeout: TIMEOUT * broker.timings().piece_bytes.div_ceil(log::PIECE_BYTES) as u32,
         }
     }
 
@@ -71,12 +71,11 @@ impl OtherReplicas {
     ) -> Local<'static, Result<R, String>> {
         let node =
             self.metadata.with_image(|image| self.nodes.node_of(image, of.group, of.replica));
-        let (nodes, patience) = (self.nodes.clone(), self.patience);
+        let (nodes, timeout) = (self.nodes.clone(), self.timeout);
         Box::pin(async move {
             let node = node.ok_or_else(|| format!("no node is known to have {of}"))?;
             let network = nodes.network().ok_or("this node has no peers")?;
-            let response =
-                rpc.send(network, node, Place::Group(of.group), &request, patience).await;
+            let response = rpc.send(network, node, Place::Group(of.group), &request, timeout).await;
             response.map_err(|error| match error {
                 RpcError::Transport(error) => error.to_string(),
                 RpcError::Malformed(error) => format!("{of} gave a malformed response: {error}"),

@@ -14,7 +14,7 @@ use crate::shard::Broker;
 
 /// Whether that replica has just been read without a fault. It goes to the shard of the group, and is repeated.
 pub(crate) const VERIFY: Rpc<Owner, bool> = Rpc::binary_with_exact_response(RpcId::VerifyReplica);
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The result holds for this time plus the duration of the read, so that the results of several
 /// replicas overlap.
 const VALID_FOR: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ pub(crate) async fn is_verified(
     if node == broker.node_id() {
         return respond(broker, owner).unwrap_or(false);
     }
-    VERIFY.send(network, node, Place::Group(group), &owner, PATIENCE).await.unwrap_or(false)
+    VERIFY.send(network, node, Place::Group(group), &owner, TIMEOUT).await.unwrap_or(false)
 }
 
 pub(crate) fn respond(broker: &Broker, Owner { group, replica }: Owner) -> Option<bool> {

@@ -12,7 +12,7 @@ use crate::shard::{Broker, META_SHARD};
 
 /// A replica that is not open yet is missing from the response.
 pub(crate) const SURVEY: Rpc<Vec<GroupId>, Reports> = Rpc::binary(RpcId::ReplicaStates);
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Groups in one request, and the length of a text in the response, so that it fits into a call.
 const GROUPS_MAX: usize = 500;
 const TROUBLE_MAX_CHARS: usize = 300;
@@ -112,7 +112,7 @@ async fn ask(broker: Broker, node: NodeId, groups: Vec<GroupId>) -> Reports {
     };
     let mut all = Vec::new();
     for some in groups.chunks(GROUPS_MAX) {
-        match SURVEY.send(network, node, Place::Shard(META_SHARD), &some.to_vec(), PATIENCE).await {
+        match SURVEY.send(network, node, Place::Shard(META_SHARD), &some.to_vec(), TIMEOUT).await {
             Ok(reports) => all.extend(reports),
             Err(RpcError::Malformed(_)) => {}
             Err(RpcError::Transport(_)) => break,

@@ -21,7 +21,7 @@ const CROWDED_EXPIRATION_MS: i64 = 600_000;
 /// The number of partitions that are checked before other tasks run.
 const PARTITIONS_AT_ONCE: usize = 256;
 /// The other partitions of the shard wait meanwhile.
-pub(crate) const MANIFEST_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const MANIFEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the tasks; they end with the shard.
 pub(crate) fn start(broker: &Broker) {
@@ -136,7 +136,7 @@ async fn tiered_log_start(
     if let Some(reader) = remote.reader().ok().filter(|_| *is_reachable) {
         let read = broker
             .shard()
-            .timeout(MANIFEST_PATIENCE, reader.views(remote.key, remote.offsets.clone()))
+            .timeout(MANIFEST_TIMEOUT, reader.views(remote.key, remote.offsets.clone()))
             .await;
         *is_reachable = read.is_ok();
         views = read.ok().and_then(Result::ok);

@@ -10,7 +10,7 @@ use super::{read, run, sorted, words, write, Running};
 use crate::cluster::growing::command;
 use crate::cluster::Cluster;
 use crate::commands::{on_both, Subject};
-use crate::support::{eventually, PATIENCE};
+use crate::support::{eventually, TIMEOUT};
 
 /// The settings with which librdkafka reaches the broker.
 pub fn client_config(subject: &Subject) -> ClientConfig {
@@ -60,16 +60,16 @@ fn the_last_records_are_counted_past_markers_and_aborted_transactions() {
     run(subject, "topic create t");
     let producer: BaseProducer =
         client_config(subject).set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     for (values, is_committed) in [("abcde", true), ("f", true), ("XYZ", false)] {
         producer.begin_transaction().unwrap();
         for value in values.as_bytes().chunks(1) {
             producer.send(BaseRecord::<(), _>::to("t").payload(value)).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(TIMEOUT).unwrap();
         match is_committed {
-            true => producer.commit_transaction(PATIENCE).unwrap(),
-            false => producer.abort_transaction(PATIENCE).unwrap(),
+            true => producer.commit_transaction(TIMEOUT).unwrap(),
+            false => producer.abort_transaction(TIMEOUT).unwrap(),
         }
     }
     assert_eq!(run(subject, "consume t --last 4 -e -f %s"), "fXYZ");

@@ -34,7 +34,7 @@ use crate::wire::{Connection, Outcome, LIMIT};
 use line::Line;
 
 /// The longest wait for an `until`. It exceeds the expiry of transactional ids in `run.sh`.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn run(pair: &mut Pair, section: &str, text: &str) {
     crate::scripts::coordinators(pair);
@@ -184,7 +184,7 @@ impl Side {
     }
 
     fn poll(&mut self, line: &Line, is_done: impl Fn(&Node) -> bool) -> Node {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let response = self.ask(line);
             if is_done(&response) || Instant::now() > deadline {

@@ -124,8 +124,8 @@ fn a_retry_that_is_filled_with_new_records_overtakes_none_in_flight() {
     let cluster = cluster(3, [&[1, 2], &[1, 3]], |options| options.wal_budget_bytes = 16 << 20);
     let write_ns = (150_000_000, 150_000_000);
     cluster.disk(3).set_faults(DiskFaults { write_ns, ..DiskFaults::default() });
-    let patient = Habits { timeout_ms: 60_000, patience: 120 * SECOND, ..LIBRDKAFKA };
-    let outcomes = pause(&cluster, 2, 59, [Habits { interval: SECOND / 5, ..patient }]);
+    let long_timeout = Habits { timeout_ms: 60_000, response_timeout: 120 * SECOND, ..LIBRDKAFKA };
+    let outcomes = pause(&cluster, 2, 59, [Habits { interval: SECOND / 5, ..long_timeout }]);
     assert!(outcomes[0].0.errors.contains(&NOT_ENOUGH_REPLICAS), "{outcomes:?}");
     assert_unharmed(&outcomes);
 }
@@ -177,7 +177,7 @@ fn a_refusal_without_a_response_loses_no_record_of_another_topic() {
 #[test]
 fn requests_that_time_out_behind_a_throttle_are_not_stored_as_well() {
     let cluster = cluster(1, [&[1], &[1]], |_| {});
-    let habits = Habits { value_bytes: 500, patience: 10 * SECOND, ..LIBRDKAFKA };
+    let habits = Habits { value_bytes: 500, response_timeout: 10 * SECOND, ..LIBRDKAFKA };
     cluster.ask(async move |client| limit_rate(&client, habits.name, 500.0).await);
     let (report, flaws) = start(&cluster, habits, 15).finish(&cluster.world, 300 * SECOND);
     assert!(report.reconnections > 1, "{report:?}");

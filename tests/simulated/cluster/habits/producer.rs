@@ -34,7 +34,7 @@ pub struct Habits {
     /// The time that the broker gets.
     pub timeout_ms: i32,
     /// After this time without a response, it closes the connection and sends everything again.
-    pub patience: Duration,
+    pub response_timeout: Duration,
     pub attempts_max: u32,
     /// Whether each retry goes before those that wait already.
     pub reverses_retries: bool,
@@ -49,7 +49,7 @@ pub const LIBRDKAFKA: Habits = Habits {
     acks: -1,
     in_flight_max: usize::MAX,
     timeout_ms: 30_000,
-    patience: Duration::from_secs(60),
+    response_timeout: Duration::from_secs(60),
     attempts_max: u32::MAX,
     reverses_retries: false,
     merges: true,
@@ -61,7 +61,7 @@ pub const ACKS_0: Habits = Habits { name: "acks=0", acks: 0, ..LIBRDKAFKA };
 pub const JAVA: Habits = Habits {
     name: "java",
     in_flight_max: 5,
-    patience: Duration::from_secs(30),
+    response_timeout: Duration::from_secs(30),
     reverses_retries: true,
     merges: false,
     ..LIBRDKAFKA
@@ -276,7 +276,8 @@ impl Producer<'_> {
 
     async fn time_out(&self) {
         let shard = &self.client.shard;
-        let is_late = |oldest: &Vec<Record>| shard.now() >= oldest[0].at + self.habits.patience;
+        let is_late =
+            |oldest: &Vec<Record>| shard.now() >= oldest[0].at + self.habits.response_timeout;
         while !self.state.borrow().in_flight.front().is_some_and(is_late) {
             shard.sleep(SECOND / 2).await;
         }

@@ -23,7 +23,7 @@ use crate::job::Job;
 /// The name of the link on either side, and the host of the other cluster.
 pub const OTHER: &str = "elsewhere";
 const PAUSE: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Every link leads to these hosts.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl ClusterClient {
     pub async fn link(&self, verb: &str, parameters: &str) -> (u16, String) {
         let method = if verb == "status" { "GET" } else { "POST" };
         // A creation connects to the source twice, and waits 5 s for each bootstrap broker that is dead.
-        let patience = if verb == "create" { 5 * PATIENCE } else { PATIENCE };
+        let timeout = if verb == "create" { 5 * TIMEOUT } else { TIMEOUT };
         loop {
             let address = SocketAddr::new(self.addresses[self.any_node() - 1], PORT);
             let head = format!(
@@ -79,7 +79,7 @@ impl ClusterClient {
                     response.split_once("\r\n\r\n")?.1.to_owned(),
                 ))
             };
-            match self.shard.timeout(patience, asking).await {
+            match self.shard.timeout(timeout, asking).await {
                 Ok(Some((status, body))) if status != 503 => return (status, body),
                 _ => self.shard.sleep(PAUSE).await,
             }

@@ -42,7 +42,7 @@ const ABORTED: &str = "aborted";
 const WORKERS: usize = 3;
 const DELIVERY_LIMIT: i16 = 3;
 /// Longer than a broker waits for the store of an acknowledgement.
-const PATIENCE: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(7);
 const PAUSE: Duration = Duration::from_millis(80);
 /// After the faults, the lags must change within this time until they are 0.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
@@ -278,7 +278,7 @@ impl Worker {
         let (confirmed_before, sent) =
             (self.ledger.borrow().confirmed.len(), self.client.shard.now());
         self.ledger.borrow_mut().turns.iter_mut().for_each(|it| it.note_sent(verdicts, sent));
-        let response = self.client.shard.timeout(PATIENCE, connection.call(request, 2)).await;
+        let response = self.client.shard.timeout(TIMEOUT, connection.call(request, 2)).await;
         let response = response.or(Err(Broken))?.or(Err(Broken))?;
         (response.error_code == 0).then_some(()).ok_or(Broken)?;
         let mut next = vec![Vec::new(); PARTITIONS];

@@ -50,8 +50,8 @@ impl Operator {
         self.lost = self.lost.filter(|(node, starts, _)| {
             cluster.starts_of(*node) == *starts && !cluster.is_dead(*node)
         });
-        let Some((node, _, is_patient)) = self.lost else { return Ok(()) };
-        let advice = match is_patient {
+        let Some((node, _, waits)) = self.lost else { return Ok(()) };
+        let advice = match waits {
             true => self.http_at(node, "GET", "/health".to_owned()),
             false => self.remove(node, "replace"),
         };

@@ -19,7 +19,7 @@ use crate::cluster::client::{name, ClusterClient};
 use crate::cluster::ground::PORT;
 
 /// How long the operator waits for a response.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(super) struct View {
     pub partitions: Vec<Placed>,
@@ -60,9 +60,9 @@ impl Operator {
         let told = response.clone();
         let done = self.stage.cluster.begin_client(move |client| {
             let (told, shard, asking) = (told.clone(), client.shard.clone(), command(client, node));
-            async move { drop(told.replace(shard.timeout(PATIENCE, asking).await.ok().flatten())) }
+            async move { drop(told.replace(shard.timeout(TIMEOUT, asking).await.ok().flatten())) }
         });
-        self.stage.cluster.world.run_until(|_| done.get(), 2 * PATIENCE);
+        self.stage.cluster.world.run_until(|_| done.get(), 2 * TIMEOUT);
         response.take()
     }
 

@@ -95,7 +95,8 @@ impl Neighbourhood {
         self.cluster.ask(async move |client| {
             let stuck = habits.flaws(&client, STUCK, &report).await;
             let healthy = habits.flaws(&client, OUTPUT, &report).await;
-            let may_repeat = report.is_excused() || report.longest_wait >= habits.patience / 2;
+            let may_repeat =
+                report.is_excused() || report.longest_wait >= habits.response_timeout / 2;
             let keeps_order = habits.attempts_max == u32::MAX && !habits.reverses_retries;
             let is_right = match habits.acks {
                 // It cannot tell whether node 1 has closed the connection as a follower.

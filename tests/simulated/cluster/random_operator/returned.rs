@@ -15,7 +15,7 @@ use rt::sim::{CrashKind, NodeId};
 use crate::cluster::ground::Cluster;
 
 /// It covers the expiry of sessions and of the short-lived transactional ids.
-const PATIENCE_SECONDS: u64 = 180;
+const TIMEOUT_SECONDS: u64 = 180;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The beginnings of the series that are zero on an idle node.
 const IDLE: [&str; 11] = [
@@ -66,13 +66,13 @@ pub(super) fn check(cluster: &Cluster, nodes: &[usize], more: &[&str]) -> Result
 }
 
 pub(super) fn await_none(cluster: &Cluster, held: impl Fn() -> Vec<String>) -> Result<(), String> {
-    for _ in 0..PATIENCE_SECONDS / INTERVAL.as_secs() {
+    for _ in 0..TIMEOUT_SECONDS / INTERVAL.as_secs() {
         if held().is_empty() {
             return Ok(());
         }
         cluster.world.run_for(INTERVAL);
     }
-    Err(format!("HELD: after {PATIENCE_SECONDS} s: {:.1000}", held().join("; ")))
+    Err(format!("HELD: after {TIMEOUT_SECONDS} s: {:.1000}", held().join("; ")))
 }
 
 /// Those of these series that are not zero.

@@ -15,7 +15,7 @@ use super::{ms, TOPIC};
 use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::ground::Cluster;
 
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Each of the first `partitions` partitions has `producers` producers, which send one batch in every interval.
 #[derive(Clone, Copy)]
@@ -119,11 +119,11 @@ async fn write(
     for asked in (1..=3).cycle().take_while(|_| !shared.ends.get()) {
         let connecting =
             async { client.connect(leader(&client, asked, partition).await?).await.ok() };
-        if let Ok(Some(mut connection)) = shard.timeout(PATIENCE, connecting).await {
+        if let Ok(Some(mut connection)) = shard.timeout(TIMEOUT, connecting).await {
             while !shared.ends.get() {
                 shard.sleep_until(due).await;
                 let sent = shard.now();
-                let Ok(Ok(response)) = shard.timeout(PATIENCE, connection.call(&request, 9)).await
+                let Ok(Ok(response)) = shard.timeout(TIMEOUT, connection.call(&request, 9)).await
                 else {
                     break;
                 };

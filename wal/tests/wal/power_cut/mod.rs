@@ -76,7 +76,7 @@ fn life(seed: u64, mutation: Option<Mutation>) -> Result<[u64; 6], String> {
         model: Rc::clone(&model),
         options,
         faulty: Cell::new(faulty),
-        patient: world.random().is_multiple_of(2),
+        waits_for_each: world.random().is_multiple_of(2),
         staging: None.into(),
     });
     let inside = Rc::clone(&job);
@@ -89,7 +89,7 @@ fn life(seed: u64, mutation: Option<Mutation>) -> Result<[u64; 6], String> {
             faults.sync_error_per_million = 3_000;
             world.disk(node).set_faults(faults);
         }
-        let kills = if job.patient { 1 } else { 4 };
+        let kills = if job.waits_for_each { 1 } else { 4 };
         let is_killed = world.random() % 6 < kills;
         let kind = if is_killed { CrashKind::Kill } else { CrashKind::PowerCut };
         match world.random() % 4 {
@@ -115,7 +115,7 @@ fn life(seed: u64, mutation: Option<Mutation>) -> Result<[u64; 6], String> {
         if is_killed {
             // The next start may have made nothing durable yet.
             cut_power_after(&world, node, &model, 0);
-        } else if job.patient {
+        } else if job.waits_for_each {
             cut_power_after(&world, node, &model, 1 + world.random() % 4);
         }
         if world.random().is_multiple_of(3) {

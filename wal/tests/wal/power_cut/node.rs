@@ -27,7 +27,7 @@ pub struct Job {
     /// Whether the disk may fail.
     pub faulty: Cell<bool>,
     /// Whether the node waits for each record, so that most frames contain only one.
-    pub patient: bool,
+    pub waits_for_each: bool,
     /// The file for payloads, in this life of the process.
     pub staging: RefCell<Option<Rc<Staging>>>,
 }
@@ -85,7 +85,7 @@ async fn work(shard: &Shard, job: &Job) -> Result<(), End> {
         for owner in forgotten {
             wal.forget(owner);
         }
-        let looks = job.patient || shard.random().is_multiple_of(4);
+        let looks = job.waits_for_each || shard.random().is_multiple_of(4);
         if looks || job.model.borrow().finish {
             read_back(&wal, job, &recovered).await?;
         }
@@ -138,7 +138,7 @@ async fn read_back(wal: &Wal, job: &Job, recovered: &Recovered) -> Result<(), En
 /// waits.
 async fn turn(shard: &Shard, wal: &Wal, job: &Job) -> Result<(), End> {
     let random = |below: u64| shard.random() % below;
-    for _ in 0..if job.patient { 1 } else { 1 + random(4) } {
+    for _ in 0..if job.waits_for_each { 1 } else { 1 + random(4) } {
         // Groups with low numbers are busy. The others are idle, so their state must be relocated
         // repeatedly.
         let group = random(GROUPS).min(random(GROUPS));
@@ -148,7 +148,7 @@ async fn turn(shard: &Shard, wal: &Wal, job: &Job) -> Result<(), End> {
         }
     }
     match random(8) {
-        waits if job.patient || waits < 3 => {
+        waits if job.waits_for_each || waits < 3 => {
             let newest = wal.newest();
             wal.wait_durable(newest).await?;
             job.model.borrow_mut().acknowledge(newest);
@@ -207,7 +207,7 @@ fn choose(shard: &Shard, job: &Job, group: u64) -> (Owner, Op) {
     let (first, last, commit) = (replica.first(), replica.last(), replica.commit());
     let state = HardState { term: Term(term), ..replica.hard_state };
     let long = job.options.get().file_bytes / 7;
-    let size = if random(if job.patient { 2 } else { 20 }) == 0 { long } else { 900 };
+    let size = if random(if job.waits_for_each { 2 } else { 20 }) == 0 { long } else { 900 };
     let append = |index| Op::Append { index, term, body: body(shard, size) };
     if random(6) == 0 {
         drop(model);

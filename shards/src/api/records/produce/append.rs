@@ -18,7 +18,7 @@ use rt::local::oneshot;
 use rt::Shard;
 use wal::{GroupId, Index};
 
-use super::patience::{Cause, Patience};
+use super::batch_wait::{BatchWait, Cause};
 use super::{Acks, Append, PartitionRequest, PartitionResponse, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::transactions::admission_code;
 use crate::config::spare_replicas::demandable;
@@ -342,12 +342,12 @@ async fn finish(
     let Started { partition, mut stage, what, .. } = started;
     let (until, own) = (at + what.terms.timeout, Cause::Partition(&partition));
     let group = partition.borrow().identity().owner.group;
-    let mut patience = Patience::new(appender, &what.must_yield, what.terms.acks, at);
+    let mut batch_wait = BatchWait::new(appender, &what.must_yield, what.terms.acks, at);
     let (appended, mut wait) = loop {
         let begun = match stage {
             Stage::Appended(appended, wait) => break (appended, wait),
             Stage::Admitting(admitted) => {
-                let admitted = patience.wait(Cause::Other, rt::Instant::FAR, admitted).await;
+                let admitted = batch_wait.wait(Cause::Other, rt::Instant::FAR, admitted).await;
                 stopwatch.lap(appender.shard, Phase::Replicas);
                 match admitted {
                     Some(admitted) => admitted.unwrap_or(Err(AppendError::NotLeader.into())),
@@ -357,12 +357,12 @@ async fn finish(
             Stage::Queued(place, sent) => {
                 // A refusal costs some producers their order, or the batch. So it comes as late as it
                 // can while the client still waits for the response.
-                let appended = patience.wait(own, at + what.terms.timeout * 9 / 10, place).await;
+                let appended = batch_wait.wait(own, at + what.terms.timeout * 9 / 10, place).await;
                 stopwatch.lap(appender.shard, Phase::Disk);
                 let appended = appended.unwrap_or_else(|| {
                     sent.iter().for_each(Sent::refused);
                     let obstacle = appender.backlog.obstacle(group);
-                    let full = if patience.gives_way { Full::Backlog } else { obstacle };
+                    let full = if batch_wait.gives_way { Full::Backlog } else { obstacle };
                     Err(AppendError::Full(full))
                 });
                 appended.map(Begun::Appended).map_err(AdmissionError::from)
@@ -373,23 +373,23 @@ async fn finish(
             Err(error) => return not_admitted(appender.stats, &partition, error, what.terms),
         }
     };
-    patience.appended(what.end.is_some());
+    batch_wait.appended(what.end.is_some());
     if stopwatch.is_running() && !what.is_cached {
         // The outcome comes first if the followers' disks are faster than this one.
         let persisted = partition.borrow_mut().wait_for_persist(appended.index);
-        let first = patience.wait(own, until, pin!(rt::either(persisted, &mut wait))).await;
+        let first = batch_wait.wait(own, until, pin!(rt::either(persisted, &mut wait))).await;
         if let Some(rt::Either::Right(outcome)) = first {
             wait = Wait::Over(outcome);
         }
         stopwatch.lap(appender.shard, Phase::Disk);
     }
-    let error = match patience.wait(own, until, wait).await {
+    let error = match batch_wait.wait(own, until, wait).await {
         Some(Outcome::Done) => {
             let Some(needed) = copies_to_await(&partition, &what) else {
                 return success(&partition, &what, appended);
             };
             let copied = pin!(has_copies(appender, &partition, appended.index, needed));
-            if patience.wait(Cause::Other, until, copied).await == Some(true) {
+            if batch_wait.wait(Cause::Other, until, copied).await == Some(true) {
                 return success(&partition, &what, appended);
             }
             ErrorCode::NotEnoughReplicasAfterAppend

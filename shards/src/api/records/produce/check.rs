@@ -16,7 +16,7 @@ use net::{ConnectionContext, ErrorCode, Request};
 use rt::Instant;
 use wal::GroupId;
 
-use super::schemas::{timed_out, Patience, SchemaCheck, TIMEOUT};
+use super::schemas::{timed_out, SchemaCheck, WaitLimit, TIMEOUT};
 use super::{Acks, Append, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::authorization::Caller;
 use crate::api::records::validate::Produced;
@@ -159,8 +159,8 @@ impl Checks {
         let (mut effort, mut confirmation) = (self.effort.clone(), Confirmation::NotAsked);
         let context = (body.acks != 0).then_some(&*self.context);
         let timeout = Some(super::timeout(body)).filter(|it| body.acks != 0 && !it.is_zero());
-        let (patience, mut is_late) =
-            (Patience { deadline: read_at + timeout.unwrap_or(TIMEOUT), context }, false);
+        let (wait_limit, mut is_late) =
+            (WaitLimit { deadline: read_at + timeout.unwrap_or(TIMEOUT), context }, false);
         for ((_, data), result) in batches(body).zip(&mut *results) {
             let Checked::Deferred(group, terms, name, config, schemas) = result else { continue };
             let produced = self.produced(name, config, data);
@@ -172,8 +172,8 @@ impl Checks {
             if let (Some(topic), Ok(stored)) = (&*schemas, &validated) {
                 let client = self.client(client_id);
                 let check = SchemaCheck { broker, topic, client, effort: &effort };
-                verdict = check.run(&stored.batch, &mut confirmation, patience).await;
-                is_late |= !topic.rules.only_counts && patience.has_ended(broker.shard());
+                verdict = check.run(&stored.batch, &mut confirmation, wait_limit).await;
+                is_late |= !topic.rules.only_counts && wait_limit.has_ended(broker.shard());
             }
             *result = self.validated(
                 &broker.stats().refusals,

@@ -22,8 +22,8 @@ use rt::{Instant, Shard, Sleep};
 use wal::GroupId;
 
 use super::append::{conclude, Started};
+use super::batch_wait::CHECK_INTERVAL;
 use super::check::{batches, track_failures, Checked, Checks};
-use super::patience::CHECK_INTERVAL;
 use super::{append_all, appender, start, PartitionRequest, PartitionResponse};
 use crate::api::quotas;
 use crate::api::records::current_leaders::{

@@ -27,13 +27,13 @@ const TIMED_OUT: &str = "its check has not ended in time";
 
 /// For how long anybody waits for a check.
 #[derive(Clone, Copy)]
-pub(super) struct Patience<'a> {
+pub(super) struct WaitLimit<'a> {
     pub deadline: Instant,
     /// It ends early if this client leaves.
     pub context: Option<&'a ConnectionContext>,
 }
 
-impl Patience<'_> {
+impl WaitLimit<'_> {
     pub(crate) fn has_ended(self, shard: &Shard) -> bool {
         shard.now() >= self.deadline
             || self.context.is_some_and(|it| it.retry_order().is_abandoned())
@@ -66,14 +66,14 @@ impl SchemaCheck<'_> {
         &self,
         batch: &Batch,
         confirmation: &mut Confirmation,
-        patience: Patience<'_>,
+        wait_limit: WaitLimit<'_>,
     ) -> Result<(), Refused> {
         let SchemaCheck { broker, topic, .. } = *self;
         broker.validation_workers().pace(broker.shard(), 0).await;
         if let Some(result) = self.at_once(batch) {
             return result;
         }
-        self.conclude(batch, judge(broker, topic, batch, confirmation, patience).await)
+        self.conclude(batch, judge(broker, topic, batch, confirmation, wait_limit).await)
     }
 
     fn detach(&self, batch: &Batch) -> Result<(), Refused> {
@@ -86,9 +86,9 @@ impl SchemaCheck<'_> {
         let (broker, topic) = (self.broker.clone(), self.topic.clone());
         let (user, id) = self.client.names();
         let counting = async move {
-            let patience = Patience { deadline: broker.shard().now() + TIMEOUT, context: None };
+            let wait_limit = WaitLimit { deadline: broker.shard().now() + TIMEOUT, context: None };
             let judged =
-                judge(&broker, &topic, &batch, &mut Confirmation::NotAsked, patience).await;
+                judge(&broker, &topic, &batch, &mut Confirmation::NotAsked, wait_limit).await;
             violations::note(&broker, &topic, Client { user: &user, id: &id }, &batch, &judged);
             drop(memory);
         };
@@ -131,15 +131,15 @@ async fn judge(
     topic: &ValidatedTopic,
     batch: &Batch,
     confirmation: &mut Confirmation,
-    patience: Patience<'_>,
+    wait_limit: WaitLimit<'_>,
 ) -> Result<Findings, String> {
     let validator =
         topic.validator(broker.features()).ok_or("this build has no schema registry")?;
     let ended = async {
-        while !patience.has_ended(broker.shard()) {
+        while !wait_limit.has_ended(broker.shard()) {
             broker
                 .shard()
-                .sleep_until(patience.deadline.min(broker.shard().now() + WATCH_INTERVAL))
+                .sleep_until(wait_limit.deadline.min(broker.shard().now() + WATCH_INTERVAL))
                 .await;
         }
     };

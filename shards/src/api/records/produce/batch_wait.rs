@@ -27,7 +27,7 @@ pub(super) enum Cause<'a> {
 }
 
 /// The waits of one batch.
-pub(super) struct Patience<'a> {
+pub(super) struct BatchWait<'a> {
     appender: &'a Appender<'a>,
     must_yield: &'a AtomicBool,
     acks: Acks,
@@ -39,7 +39,7 @@ pub(super) struct Patience<'a> {
     pub gives_way: bool,
 }
 
-impl<'a> Patience<'a> {
+impl<'a> BatchWait<'a> {
     pub(crate) fn new(
         appender: &'a Appender<'a>,
         must_yield: &'a AtomicBool,
@@ -47,7 +47,7 @@ impl<'a> Patience<'a> {
         since: Instant,
     ) -> Self {
         let next_check = since + CHECK_INTERVAL;
-        Patience {
+        BatchWait {
             appender,
             must_yield,
             acks,
