@@ -29,13 +29,13 @@ pub(crate) struct Outline {
     /// The response as it was before any write, until it has been described.
     parts: Vec<Bytes>,
     sections: Vec<Section>,
-    pieces: VecDeque<Piece>,
-    /// Of all pieces, and of those that are kept.
+    chunks: VecDeque<Chunk>,
+    /// Of all chunks, and of those that are kept.
     bytes: usize,
     kept_bytes: usize,
 }
 
-pub(crate) enum Piece {
+pub(crate) enum Chunk {
     Kept(Bytes),
     Run(Run),
 }
@@ -71,13 +71,13 @@ impl Outline {
 
     fn add(&mut self, source: u64, mut slice: Bytes) {
         while let Some(header) = first_batch(&slice) {
-            let continues = matches!(self.pieces.back(), Some(Piece::Run(run))
+            let continues = matches!(self.chunks.back(), Some(Chunk::Run(run))
                 if (run.source, run.next_offset) == (source, header.base_offset)
                     && run.bytes + header.size_bytes() <= RUN_MAX_BYTES);
             if !continues {
-                self.pieces.push_back(Piece::Run(Run::new(source, header.base_offset)));
+                self.chunks.push_back(Chunk::Run(Run::new(source, header.base_offset)));
             }
-            if let Some(Piece::Run(run)) = self.pieces.back_mut() {
+            if let Some(Chunk::Run(run)) = self.chunks.back_mut() {
                 run.take(&header, &mut slice);
             }
             self.bytes += header.size_bytes();
@@ -88,26 +88,26 @@ impl Outline {
     fn keep(&mut self, part: Bytes) {
         self.bytes += part.len();
         self.kept_bytes += part.len();
-        self.pieces.extend((!part.is_empty()).then_some(Piece::Kept(part)));
+        self.chunks.extend((!part.is_empty()).then_some(Chunk::Kept(part)));
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.kept_bytes + self.pieces.capacity() * size_of::<Piece>()
+        self.kept_bytes + self.chunks.capacity() * size_of::<Chunk>()
     }
 
-    /// The piece with the first of the response's last `left` bytes, and that byte's position in
+    /// The chunk with the first of the response's last `left` bytes, and that byte's position in
     /// it. `left` must never grow.
-    pub(crate) fn next(&mut self, left: usize) -> Option<(&Piece, usize)> {
+    pub(crate) fn next(&mut self, left: usize) -> Option<(&Chunk, usize)> {
         loop {
-            let length = match self.pieces.front()? {
-                Piece::Kept(part) => part.len(),
-                Piece::Run(run) => run.bytes,
+            let length = match self.chunks.front()? {
+                Chunk::Kept(part) => part.len(),
+                Chunk::Run(run) => run.bytes,
             };
             if self.bytes - length < left {
-                return Some((self.pieces.front()?, self.bytes - left));
+                return Some((self.chunks.front()?, self.bytes - left));
             }
             self.bytes -= length;
-            self.pieces.pop_front();
+            self.chunks.pop_front();
         }
     }
 }
@@ -158,11 +158,11 @@ mod tests {
         let batches = [0, 1, 5].map(|offset| batch(offset, b"old"));
         let mut outline = Outline::default();
         outline.add(7, batches.concat().into());
-        let Some((Piece::Run(run), 1)) = outline.next(length(&batches) - 1) else { panic!() };
+        let Some((Chunk::Run(run), 1)) = outline.next(length(&batches) - 1) else { panic!() };
         assert!(run.matches(&batches[..2]));
         assert!(!run.matches(&batches[..1]) && !run.matches(&batches));
         assert!(!run.matches(&[batch(0, b"old"), batch(1, b"new")]));
-        let Some((Piece::Run(run), 0)) = outline.next(batches[2].len()) else { panic!() };
+        let Some((Chunk::Run(run), 0)) = outline.next(batches[2].len()) else { panic!() };
         assert_eq!((run.source, run.offset), (7, 5));
         assert!(outline.next(0).is_none());
     }

@@ -166,8 +166,8 @@ async fn send_handshake(socket: rt::Stream, padding_bytes: usize, chain: &[&[u8]
         framed(&[11], 3, &framed(&[], 3, &chain)),
         framed(&[16], 3, &framed(&[], 1, &[9; 32])),
     ];
-    let pieces = messages.iter().flat_map(|message| message.chunks(1 << 14));
-    let records = pieces.map(|piece| Bytes::from(framed(b"\x16\x03\x03", 2, piece)));
+    let chunks = messages.iter().flat_map(|message| message.chunks(1 << 14));
+    let records = chunks.map(|chunk| Bytes::from(framed(b"\x16\x03\x03", 2, chunk)));
     let _ = socket.write_all(&mut records.collect()).await;
 }
 

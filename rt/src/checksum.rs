@@ -16,7 +16,7 @@ pub fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, bytes)
 }
 
-/// The checksum of two pieces in a row, from the checksum of each and the length of the second.
+/// The checksum of two chunks in a row, from the checksum of each and the length of the second.
 pub fn crc32c_join(first: u32, second: u32, second_bytes: usize) -> u32 {
     #[cfg(target_arch = "x86_64")]
     if x86::is_supported() {

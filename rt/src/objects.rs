@@ -34,7 +34,7 @@ pub enum ObjectError {
     Failed(String),
 }
 
-/// Counts the steps that a request makes, such as pieces of a body. Any thread.
+/// Counts the steps that a request makes, such as chunks of a body. Any thread.
 #[derive(Clone, Debug, Default)]
 pub struct ObjectProgress(Arc<AtomicU64>);
 
@@ -53,8 +53,8 @@ pub trait Objects: Debug + Send + Sync {
     /// The bucket and the prefix, for messages.
     fn url(&self) -> String;
 
-    /// Stores the pieces as one object, unless the key is taken.
-    fn create(&self, shard: &Shard, key: &str, pieces: Vec<Bytes>) -> ObjectRequest<()>;
+    /// Stores the chunks as one object, unless the key is taken.
+    fn create(&self, shard: &Shard, key: &str, chunks: Vec<Bytes>) -> ObjectRequest<()>;
 
     /// Reads a range that is not empty. The result is shorter if the object ends before the range does.
     fn read(&self, shard: &Shard, key: &str, range: Range<u64>) -> ObjectRequest<Bytes>;

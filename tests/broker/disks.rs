@@ -63,10 +63,10 @@ impl Foreign {
 
     fn fill_up(&self) {
         let mut file = OpenOptions::new().create(true).append(true).open(&self.0).unwrap();
-        for piece in [1 << 20, 64 << 10, 4096, 512] {
-            let piece = vec![b'f'; piece];
+        for chunk in [1 << 20, 64 << 10, 4096, 512] {
+            let chunk = vec![b'f'; chunk];
             let error = loop {
-                if let Err(error) = file.write_all(&piece).and_then(|()| file.sync_all()) {
+                if let Err(error) = file.write_all(&chunk).and_then(|()| file.sync_all()) {
                     break error;
                 }
             };

@@ -262,7 +262,7 @@ pub fn index(bytes: &[u8]) {
     }
 }
 
-/// The states of a partition's producers, in one piece.
+/// The states of a partition's producers, in one chunk.
 pub fn producers(bytes: &[u8]) {
     if let Ok(states) = ProducerStates::restore(&[bytes]) {
         let again = states.changes(Index(0), usize::MAX).bytes;

@@ -39,7 +39,7 @@ fn seeds(decoder: &str) -> Vec<(String, Vec<u8>)> {
     seeds
 }
 
-/// One to four changes: a bit, a byte, a number that lies, a cut, an insertion, a piece of another.
+/// One to four changes: a bit, a byte, a number that lies, a cut, an insertion, a chunk of another.
 fn mutate(seed: &[u8], other: &[u8], random: &mut Rng) -> Vec<u8> {
     let mut bytes = seed.to_vec();
     for _ in 0..1 + random.usize(..4) {

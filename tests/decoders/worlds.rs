@@ -255,7 +255,7 @@ impl Frame {
     }
 }
 
-/// What a client sends on one connection, in two pieces: frames, HTTP, or noise.
+/// What a client sends on one connection, in two chunks: frames, HTTP, or noise.
 pub fn connection(bytes: &[u8]) {
     converse(bytes, || (Listener::plaintext(), Rc::new(Echo)));
 }

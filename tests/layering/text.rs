@@ -29,14 +29,14 @@ fn marked_lines(source: &str) -> Vec<(String, bool)> {
     marked
 }
 
-/// The lines on which the code names `path`, also in pieces, as `use std::{fs, io};` names `std::fs`.
+/// The lines on which the code names `path`, also in parts, as `use std::{fs, io};` names `std::fs`.
 pub fn mentions(code: &str, path: &str) -> Vec<usize> {
     let mut positions: Vec<usize> = code.match_indices(path).map(|(at, _)| at).collect();
     for (at, _) in code.match_indices("use ") {
         let Some((tree, _)) = code[at + 4..].split_once(';') else { continue };
         let starts_word = !code[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_');
-        let is_in_pieces = starts_word && !tree.contains(path);
-        if is_in_pieces && imported(tree).iter().any(|whole| whole.contains(path)) {
+        let is_in_parts = starts_word && !tree.contains(path);
+        if is_in_parts && imported(tree).iter().any(|whole| whole.contains(path)) {
             positions.push(at);
         }
     }
@@ -46,15 +46,15 @@ pub fn mentions(code: &str, path: &str) -> Vec<usize> {
 /// The whole paths of what follows `use`.
 fn imported(tree: &str) -> Vec<String> {
     let (mut prefixes, mut paths) = (vec![String::new()], Vec::new());
-    for piece in tree.split_inclusive(['{', '}', ',']) {
+    for part in tree.split_inclusive(['{', '}', ',']) {
         let prefix = prefixes.last().expect("the braces are balanced");
-        let path = format!("{prefix}{}", piece.trim_end_matches(['{', '}', ',']).trim());
-        if piece.ends_with('{') {
+        let path = format!("{prefix}{}", part.trim_end_matches(['{', '}', ',']).trim());
+        if part.ends_with('{') {
             prefixes.push(path);
             continue;
         }
         paths.push(path);
-        if piece.ends_with('}') {
+        if part.ends_with('}') {
             prefixes.pop();
         }
     }

@@ -118,7 +118,7 @@ pub(crate) fn open_options(shard: &Shard, flush: Flush) -> FileOptions {
     FileOptions { dsync: flush == Flush::Dsync && !early, ..FileOptions::READ_WRITE_DIRECT }
 }
 
-/// Creates a spare file filled with zeros; durable except for its name. `work` is asked before each piece, with
+/// Creates a spare file filled with zeros; durable except for its name. `work` is asked before each chunk, with
 /// the number of bytes that are missing. If it returns `None`, so does this function.
 pub(crate) async fn make_spare(
     shard: &Shard,

@@ -16,7 +16,7 @@ use crate::format::{
 use crate::record::Damage;
 use crate::types::{FileSequence, FrameNumber, Location};
 
-/// Files are read in pieces of this size; a longer frame is read whole.
+/// Files are read in chunks of this size; a longer frame is read whole.
 const WINDOW_BYTES: u64 = 256 << 10;
 
 /// A frame of the log, checked.

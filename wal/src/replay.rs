@@ -243,8 +243,8 @@ async fn salvage(
             let length = (stretch.to - at).min(SALVAGE_BYTES);
             let bytes = file.file.read_at(at, length as usize).await?;
             let numbers = first..=last;
-            let piece = (at, &bytes);
-            Salvage::new(&file.header, laxness(shard), piece, numbers, &mut salvaged).run();
+            let chunk = (at, &bytes);
+            Salvage::new(&file.header, laxness(shard), chunk, numbers, &mut salvaged).run();
             at += length;
             shard.yield_now().await;
         }

@@ -78,7 +78,7 @@ impl NodeRequest for Execute {
         let reply = console.shard().timeout(Self::TIMEOUT, responding).await;
         console.throttles.note(broker, &muted, &context);
         match reply.map_err(|_| ErrorCode::RequestTimedOut)? {
-            Response::Encoded(pieces) => Ok(pieces.concat().into()),
+            Response::Encoded(chunks) => Ok(chunks.concat().into()),
             Response::Message(response) => {
                 let mut out = BytesMut::new();
                 let encoded = response.encode(&mut out, version);

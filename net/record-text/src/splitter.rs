@@ -1,4 +1,4 @@
-//! Cuts an input into lines, however an editor saved it and in whichever pieces it arrives.
+//! Cuts an input into lines, however an editor saved it and in whichever chunks it arrives.
 //!
 //! A byte order mark is removed from the start of every line, because `cat` may have joined files.
 //! UTF-16 that begins with one becomes UTF-8, and empty last lines are left out.
@@ -115,7 +115,7 @@ enum Ends {
     CarriageReturn,
 }
 
-/// Call [`Splitter::push`] with one or more pieces, then [`Splitter::take`] until its block is empty,
+/// Call [`Splitter::push`] with one or more chunks, then [`Splitter::take`] until its block is empty,
 /// and so on.
 #[derive(Debug)]
 pub struct Splitter {
@@ -158,15 +158,15 @@ impl Splitter {
         }
     }
 
-    /// Adds a piece of the input. An empty one ends it.
-    pub fn push(&mut self, piece: &[u8]) {
+    /// Adds a chunk of the input. An empty one ends it.
+    pub fn push(&mut self, chunk: &[u8]) {
         self.text.drain(..self.start);
         (self.start, self.scanned) = (0, self.scanned - self.start);
-        self.is_finished |= piece.is_empty();
+        self.is_finished |= chunk.is_empty();
         if self.encoding == Encoding::Bytes {
-            return self.text.extend_from_slice(piece);
+            return self.text.extend_from_slice(chunk);
         }
-        self.undecoded.extend_from_slice(piece);
+        self.undecoded.extend_from_slice(chunk);
         if self.encoding == Encoding::Unknown {
             self.read_mark();
         }
@@ -282,7 +282,7 @@ impl Splitter {
             self.text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         }
         self.undecoded.drain(..decoded_bytes);
-        // A character has at most four bytes, so fewer may be one that the next piece completes.
+        // A character has at most four bytes, so fewer may be one that the next chunk completes.
         if self.undecoded.len() >= 4 || self.is_finished && !self.undecoded.is_empty() {
             self.encoding = Encoding::BrokenUtf16;
         }
@@ -368,19 +368,19 @@ mod tests {
         }
     }
 
-    fn cut(kind: Kind, input: &[u8], piece_bytes: usize) -> (Vec<Vec<u8>>, Result<(), Unreadable>) {
+    fn cut(kind: Kind, input: &[u8], chunk_bytes: usize) -> (Vec<Vec<u8>>, Result<(), Unreadable>) {
         let (mut splitter, mut lines) = (Splitter::new(kind), Vec::new());
-        let ended = input.chunks(piece_bytes).chain([[].as_slice()]).try_for_each(|piece| {
-            splitter.push(piece);
+        let ended = input.chunks(chunk_bytes).chain([[].as_slice()]).try_for_each(|chunk| {
+            splitter.push(chunk);
             drain(&mut splitter, &mut lines)
         });
         (lines, ended)
     }
 
     fn check(kind: Kind, input: &[u8], lines: &[&[u8]], ended: Result<(), Unreadable>) {
-        for piece_bytes in 1..=input.len() + 1 {
-            let found = cut(kind, input, piece_bytes);
-            assert_eq!(found.0, lines, "{} in pieces of {piece_bytes}", input.escape_ascii());
+        for chunk_bytes in 1..=input.len() + 1 {
+            let found = cut(kind, input, chunk_bytes);
+            assert_eq!(found.0, lines, "{} in pieces of {chunk_bytes}", input.escape_ascii());
             assert_eq!(found.1, ended);
         }
     }
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_delivered_without_the_next_piece() {
+    fn a_line_is_delivered_without_the_next_chunk() {
         let (mut splitter, mut lines) = (Splitter::new(Kind::Saved), Vec::new());
         splitter.push(b"a\r");
         drain(&mut splitter, &mut lines).unwrap();

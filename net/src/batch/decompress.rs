@@ -1,7 +1,7 @@
 //! Decompresses records step by step, with a limit on the output.
 //!
 //! A compressed batch is untrusted input: a few kilobytes can decompress to gigabytes. So the
-//! broker reads the decompressed records piece by piece (`record_scan.rs`) and never keeps all of
+//! broker reads the decompressed records chunk by chunk (`record_scan.rs`) and never keeps all of
 //! them in memory. Each step needs only the codec's window: up to the limit with zstd, otherwise
 //! less than 8 MiB, except for a raw block of snappy, which is decompressed as a whole. Pure and
 //! synchronous; on any shard.

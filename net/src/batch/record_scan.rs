@@ -1,4 +1,4 @@
-//! Reads the records of a batch piece by piece, and recompresses them with another codec if needed.
+//! Reads the records of a batch chunk by chunk, and recompresses them with another codec if needed.
 //!
 //! The broker needs only the offset and time of a record, and whether it has a key. The lengths of
 //! keys, values and headers are checked, and their contents skipped. Compressed records are
@@ -253,7 +253,7 @@ impl<'a> Window<'a> {
     fn key(&mut self) -> Result<Option<u64>, RecordError> {
         let (Some(length), mut hash) = (self.length()?, FNV_BASIS) else { return Ok(None) };
         let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
-        self.pass(length, |piece| hash = piece.iter().fold(hash, mix))?;
+        self.pass(length, |chunk| hash = chunk.iter().fold(hash, mix))?;
         Ok(Some(hash))
     }
 

@@ -24,7 +24,7 @@ pub struct RecordStream<'a> {
 
 impl<'a> RecordStream<'a> {
     /// The most that one call decompresses, except for a whole block of snappy.
-    pub const PIECE_BYTES: usize = STEP_BYTES;
+    pub const CHUNK_BYTES: usize = STEP_BYTES;
 
     /// The limits are for all records together, and for each one.
     pub fn new(
@@ -38,7 +38,7 @@ impl<'a> RecordStream<'a> {
         Ok(RecordStream { header, from, record_max_bytes, buffer: Vec::new(), chunk_bytes: 0 })
     }
 
-    /// Decompresses a further piece. Returns the records that it completes, which may be none, or
+    /// Decompresses a further chunk. Returns the records that it completes, which may be none, or
     /// `None` after the last one.
     pub fn next_chunk(&mut self) -> Result<Option<Records<'_>>, RecordError> {
         self.buffer.drain(..std::mem::take(&mut self.chunk_bytes));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn each_record_appears_once_wherever_the_pieces_end() {
+    fn each_record_appears_once_wherever_the_chunks_end() {
         let sizes = Vec::from_iter((0..3000).map(|it| if it == 900 { 200_000 } else { it % 700 }));
         for codec in Codec::ALL {
             let mut builder = BatchBuilder::new().codec(codec);

@@ -17,7 +17,7 @@ use crate::batch::{
 const EMPTY_LENGTH: i32 = (HEADER_BYTES - LENGTH_PREFIX_BYTES) as i32;
 /// The attributes and six varints of a record.
 const RECORD_OVERHEAD_MAX_BYTES: usize = 1 + 10 + 5 * 5;
-/// The checksum follows the copy in pieces of this size, while they are in the processor's cache.
+/// The checksum follows the copy in chunks of this size, while they are in the processor's cache.
 const CHECKSUM_STEP_BYTES: usize = 16 << 10;
 
 /// The batch of `header` with only these records, which may be none. `horizon_ms` becomes its delete

@@ -14,7 +14,7 @@ use super::{Connection, TURN_MAX_BYTES};
 use crate::limits::Charge;
 use crate::pool::Loan;
 use crate::stats::add;
-use crate::unsent::{length, Outline, Piece, Run};
+use crate::unsent::{length, Chunk, Outline, Run};
 
 /// After this time, a response that is still being written gets its own memory.
 const UNSHARE_AFTER: Duration = Duration::from_secs(1);
@@ -83,10 +83,10 @@ impl Connection {
                 self.write(parts, if is_small { Stall::Wait } else { Stall::CloseIfShort }).await?;
             }
             held.set(outline.memory_bytes());
-            let Some((piece, mut sent)) = outline.next(left) else { return Ok(()) };
-            *parts = match piece {
-                Piece::Kept(part) => vec![part.clone()],
-                Piece::Run(run) => self.read_again(run).await.ok_or_else(|| self.give_up())?,
+            let Some((chunk, mut sent)) = outline.next(left) else { return Ok(()) };
+            *parts = match chunk {
+                Chunk::Kept(part) => vec![part.clone()],
+                Chunk::Run(run) => self.read_again(run).await.ok_or_else(|| self.give_up())?,
             };
             held.set(held.bytes() + length(parts));
             for part in parts.iter_mut() {

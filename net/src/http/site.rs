@@ -57,7 +57,7 @@ impl Body {
         self.0.size_hint().exact().and_then(|bytes| bytes.try_into().ok())
     }
 
-    /// Copies each piece, since one byte of a chunked body would keep a whole buffer in memory.
+    /// Copies each chunk, since one byte of a chunked body would keep a whole buffer in memory.
     pub async fn read(self, max_bytes: usize) -> Result<Bytes, BodyError> {
         let (mut body, mut all) = (Limited::new(self.0, max_bytes), BytesMut::new());
         while let Some(frame) = body.frame().await {

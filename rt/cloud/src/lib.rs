@@ -119,7 +119,7 @@ impl Objects for Client {
         self.url.clone()
     }
 
-    fn create(&self, _: &Shard, key: &str, pieces: Vec<Bytes>) -> ObjectRequest<()> {
+    fn create(&self, _: &Shard, key: &str, chunks: Vec<Bytes>) -> ObjectRequest<()> {
         let (path, directory) = (self.path(key), self.directory.clone());
         let checksums = self.with_checksums.clone();
         let asked = checksums.as_ref().filter(|(_, is_asked)| is_asked.load(Ordering::Relaxed));
@@ -129,7 +129,7 @@ impl Objects for Client {
         self.threads.run(async move {
             // The store meets the same error, and explains it.
             let _ = directory.as_deref().map(providers::make_private);
-            let payload = pieces.into_iter().collect();
+            let payload = chunks.into_iter().collect();
             match store.put_opts(&path, payload, options).await {
                 Ok(_) => Ok(()),
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
@@ -156,8 +156,8 @@ impl Objects for Client {
                 if is_local {
                     return response.bytes().await;
                 }
-                let pieces = response.into_stream().inspect_ok(|_| progress.advance());
-                Ok(pieces.try_collect::<Vec<Bytes>>().await?.concat().into())
+                let chunks = response.into_stream().inspect_ok(|_| progress.advance());
+                Ok(chunks.try_collect::<Vec<Bytes>>().await?.concat().into())
             };
             let error = match download.await {
                 Ok(bytes) => return Ok(bytes),

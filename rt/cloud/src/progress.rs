@@ -1,6 +1,6 @@
 //! An HTTP client that reports how far the body of an upload has been sent.
 //!
-//! `object_store` hands a body to its own client in one piece, so a slow upload looks like one that has stalled.
+//! `object_store` hands a body to its own client all at once, so a slow upload looks like one that has stalled.
 //! Requests that carry an [`ObjectProgress`] and a long body use a second client, with the same proxy and certificates.
 //! Like the first one, it tries the addresses of a name in random order, each for a limited time.
 
@@ -57,8 +57,8 @@ impl HttpService for Service {
         let (head, mut body) = request.into_parts();
         let mut steps: Vec<Bytes> = Vec::new();
         while let Some(frame) = body.frame().await {
-            let piece = frame?.into_data().unwrap_or_default();
-            steps.extend(piece.chunks(STEP_BYTES).map(|step| piece.slice_ref(step)));
+            let chunk = frame?.into_data().unwrap_or_default();
+            steps.extend(chunk.chunks(STEP_BYTES).map(|step| chunk.slice_ref(step)));
         }
         let steps = stream::iter(steps).inspect(move |_| progress.advance());
         let request = client.request(head.method, head.uri.to_string()).headers(head.headers);

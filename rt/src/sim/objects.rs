@@ -213,8 +213,8 @@ impl Objects for Bucket {
         format!("fake://bucket{}", self.store().prefix)
     }
 
-    fn create(&self, shard: &Shard, key: &str, pieces: Vec<Bytes>) -> ObjectRequest<()> {
-        let (key, bytes) = (key.to_owned(), Bytes::from(pieces.concat()));
+    fn create(&self, shard: &Shard, key: &str, chunks: Vec<Bytes>) -> ObjectRequest<()> {
+        let (key, bytes) = (key.to_owned(), Bytes::from(chunks.concat()));
         let (bucket, own, length) = (self.clone(), shard.clone(), bytes.len());
         let request = self.request(shard, move |store, shard| {
             store.admit(&key, bytes.len() as u64, shard.now())?;

@@ -29,7 +29,7 @@ use crate::{ListenOptions, Shard};
 /// The maximum number of parts in one vectored write.
 const IOV_MAX: usize = 64;
 /// The maximum bytes of one vectored write. The shard waits while the kernel copies them, so a long
-/// response is sent in pieces, and other tasks run in between.
+/// response is sent in chunks, and other tasks run in between.
 const SEND_BYTES_MAX: usize = 256 << 10;
 /// After a shorter send, such as a header, the next one follows at once.
 const YIELD_AFTER_BYTES: usize = 64 << 10;

@@ -1,8 +1,8 @@
-//! Cuts received bytes into the pieces that rustls takes with the fewest copies.
+//! Cuts received bytes into the chunks that rustls takes with the fewest copies.
 //!
-//! After each record, rustls moves the rest of its input buffer to the front, so a piece ends with its
+//! After each record, rustls moves the rest of its input buffer to the front, so a chunk ends with its
 //! record. If rustls finds that buffer empty, it shrinks it to 4 KiB, and a full record then costs three
-//! more reallocations and the zeroing of 14 KiB. So during a long burst, each piece includes the first
+//! more reallocations and the zeroing of 14 KiB. So during a long burst, each chunk includes the first
 //! byte of the next record. In TLS 1.3 that byte is a constant (RFC 8446, section 5.2), which is supplied
 //! here before it arrives, and checked when it does.
 //!
@@ -45,7 +45,7 @@ impl Feed {
         Ok(())
     }
 
-    /// Offers the next piece to `take`, and removes as many bytes as that returns. `may_run_ahead`
+    /// Offers the next chunk to `take`, and removes as many bytes as that returns. `may_run_ahead`
     /// requires a completed handshake of TLS 1.3.
     pub(crate) fn pass(
         &mut self,
@@ -86,7 +86,7 @@ mod tests {
         arrived.extend_from_slice(read);
         feed.received(&mut arrived)?;
         while !arrived.is_empty() {
-            let take = |piece: &[u8]| io::Write::write(&mut out, &piece[..piece.len().min(4096)]);
+            let take = |chunk: &[u8]| io::Write::write(&mut out, &chunk[..chunk.len().min(4096)]);
             assert!(feed.pass(&mut arrived, may_run_ahead, take)? > 0);
         }
         Ok(out)

@@ -21,7 +21,7 @@ const READ_MIN_BYTES: usize = 2 << 10;
 /// So much is encrypted at a time. It stays in memory for as long as the peer does not read.
 const SEALED_MAX_BYTES: usize = 64 << 10;
 /// So much is decrypted at a time.
-const PIECE_MAX_BYTES: usize = 256 << 10;
+const CHUNK_MAX_BYTES: usize = 256 << 10;
 /// What a peer may send for the handshake. With a certificate, rustls keeps four times as much.
 const HANDSHAKE_MAX_BYTES: usize = 10 << 10;
 /// What it may send from then until [`Transport::lift_limit`]. With more, the input buffer of
@@ -172,7 +172,7 @@ impl Transport {
 
 impl Tls {
     fn new(mut session: Connection, allowed_bytes: Option<usize>) -> Rc<Tls> {
-        // `write_all` sends each piece before it encrypts the next one.
+        // `write_all` sends each chunk before it encrypts the next one.
         session.set_buffer_limit(None);
         let (arrived, feed, unsent) = Default::default();
         Rc::new(Tls {
@@ -253,7 +253,7 @@ impl Tls {
         arrived.reserve(match self.allowed_bytes.get() {
             Some(_) => READ_MIN_BYTES,
             // Without room for the records' headers and tags, the last one would need another read.
-            None => (wanted_bytes + wanted_bytes / 256 + 64).clamp(READ_MIN_BYTES, PIECE_MAX_BYTES),
+            None => (wanted_bytes + wanted_bytes / 256 + 64).clamp(READ_MIN_BYTES, CHUNK_MAX_BYTES),
         });
         if socket.read_into(&mut arrived).await? == 0 {
             return Err(io::Error::new(
@@ -284,7 +284,7 @@ impl Tls {
         let may_run_ahead = session.protocol_version() == Some(ProtocolVersion::TLSv1_3)
             && !session.is_handshaking()
             && self.allowed_bytes.get().is_none();
-        let take = |mut piece: &[u8]| session.read_tls(&mut piece);
+        let take = |mut chunk: &[u8]| session.read_tls(&mut chunk);
         if self.feed.borrow_mut().pass(&mut arrived, may_run_ahead, take)? == 0 {
             // It takes nothing after the peer's notice of the end.
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -305,7 +305,7 @@ impl Tls {
         }
     }
 
-    /// Moves a piece from the front of `parts` into the session. Short parts share a record.
+    /// Moves a chunk from the front of `parts` into the session. Short parts share a record.
     fn encrypt(&self, parts: &mut Vec<Bytes>) -> io::Result<()> {
         let (whole, rest_bytes) = locate(parts, SEALED_MAX_BYTES);
         let last = parts.get(whole).map(|part| &part[..rest_bytes]);

@@ -204,11 +204,11 @@ pub async fn append(
     let mut next = if is_claim { Catalog::default() } else { before.clone() };
     next.summary = summary;
     next.change(changes.clone()).expect("new partitions are listed in order");
-    let (pieces, crc) = next.summary.encode(&if is_full { next.as_changes() } else { changes });
+    let (chunks, crc) = next.summary.encode(&if is_full { next.as_changes() } else { changes });
     next.crc = crc;
     announce(&next).await?;
     let key = Summary::key(number);
-    if !store.create(&key, pieces.clone()).await? {
+    if !store.create(&key, chunks.clone()).await? {
         return Err(Error::Taken(number));
     }
     // The number is free again when its point is collected, and all are free in a bucket that was emptied.
@@ -225,7 +225,7 @@ pub async fn append(
     if listed.last() > Some(&number) {
         return Err(Error::Taken(number + 1));
     }
-    if let Err(error) = store.create(&copy_key(number), pieces).await {
+    if let Err(error) = store.create(&copy_key(number), chunks).await {
         tracing::warn!("point {number} has no copy: {error}");
     }
     Ok(next)

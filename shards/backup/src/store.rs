@@ -111,7 +111,7 @@ impl Store {
 
     pub async fn upload(&self, object: Object) -> Result<Reference, Error> {
         let key = object.reference.key();
-        match self.create(&key, object.pieces).await? {
+        match self.create(&key, object.chunks).await? {
             true => Ok(object.reference),
             false => Err(Error::Unavailable(format!(
                 "the store returns other bytes than it was given for {key}"
@@ -199,15 +199,15 @@ impl Store {
         outcome
     }
 
-    /// False if the key has other contents. The first piece must identify all of them.
-    pub(crate) async fn create(&self, key: &str, pieces: Vec<Bytes>) -> Result<bool, Error> {
-        let bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
+    /// False if the key has other contents. The first chunk must identify all of them.
+    pub(crate) async fn create(&self, key: &str, chunks: Vec<Bytes>) -> Result<bool, Error> {
+        let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
         let attempt = async || {
-            let create = |objects: &dyn Objects| objects.create(self.shard(), key, pieces.clone());
+            let create = |objects: &dyn Objects| objects.create(self.shard(), key, chunks.clone());
             match self.request(Operation::Create, timeout(bytes), create).await {
                 Ok(()) => Ok(true),
                 // That may be an earlier attempt whose response was lost.
-                Err(ObjectError::Exists) => self.begins_with(key, &pieces[0]).await,
+                Err(ObjectError::Exists) => self.begins_with(key, &chunks[0]).await,
                 Err(error) => Err(Error::of_request(key, error)),
             }
         };

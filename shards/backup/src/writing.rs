@@ -14,7 +14,7 @@ use crate::PartitionKey;
 /// An object that is ready for its upload.
 pub struct Object {
     pub reference: Reference,
-    pub(crate) pieces: Vec<Bytes>,
+    pub(crate) chunks: Vec<Bytes>,
 }
 
 impl Object {
@@ -24,7 +24,7 @@ impl Object {
         let (head_bytes, body_bytes) =
             (head.len() as u32, body.iter().map(Bytes::len).sum::<usize>() as u32);
         let reference = Reference { born, id: shard.entropy(), kind, head_bytes, body_bytes, crc };
-        Object { reference, pieces: [start].into_iter().chain(body).collect() }
+        Object { reference, chunks: [start].into_iter().chain(body).collect() }
     }
 }
 
@@ -108,7 +108,7 @@ impl SegmentBuilder {
 #[derive(Default)]
 pub struct PackBuilder {
     head: PackHead,
-    /// In one piece, because most runs are short.
+    /// In one chunk, because most runs are short.
     body: Vec<u8>,
 }
 

@@ -70,7 +70,7 @@ pub use state_file::StateChunks;
 pub use store::debt::{Account, Ledger, Owed};
 pub use store::slabs::CacheBudget;
 pub use store::spans::KeptStats;
-pub use successor::{Beginning, CopyLimits, OldBatches, PIECE_BYTES, PIECE_MAX_BYTES};
+pub use successor::{Beginning, CopyLimits, OldBatches, CHUNK_BYTES, CHUNK_MAX_BYTES};
 pub use types::{
     CommittedBatch, DirectoryMove, EntryReader, LastBatch, Local, LogEntry, LogOptions, Offset,
     PartitionIdentity, Payload, Position, RecordSearch, SegmentConfig, StagedAt,

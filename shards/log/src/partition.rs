@@ -66,7 +66,7 @@ pub struct OpenedLog {
     pub flushed: Index,
     /// Its term.
     pub flushed_term: Term,
-    /// The pieces that `CheckpointSink::producers` gave, the oldest first.
+    /// The chunks that `CheckpointSink::producers` gave, the oldest first.
     pub producers: Vec<Bytes>,
 }
 

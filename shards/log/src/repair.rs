@@ -56,7 +56,7 @@ pub struct LogSurvey {
     /// Why the partition cannot be opened from its checkpoint, if it is not for the segment that was
     /// being written.
     refusal: Option<String>,
-    /// The pieces of the producer states; None if they and the epochs are lost.
+    /// The chunks of the producer states; None if they and the epochs are lost.
     producers: Option<Vec<Bytes>>,
     /// Compaction may have replaced the segments below this offset.
     compacted_end: Offset,
@@ -300,7 +300,7 @@ impl LogSurvey {
         Ok(())
     }
 
-    /// The pieces of the checkpoint's producer states; None if they are lost.
+    /// The chunks of the checkpoint's producer states; None if they are lost.
     pub fn producers(&self) -> Option<&[Bytes]> {
         self.producers.as_deref()
     }

@@ -188,17 +188,17 @@ fn encode_chunk(
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateChunks {
     pub epochs: Vec<EpochStart>,
-    /// The pieces that `CheckpointSink::producers` returned.
+    /// The chunks that `CheckpointSink::producers` returned.
     pub producers: Vec<Bytes>,
 }
 
 impl StateChunks {
-    /// Whole blocks: a chunk for each piece of the producers' state, the epochs with the first.
+    /// Whole blocks: one stored chunk for each chunk of the producers' state, the epochs with the first.
     pub fn encode(&self, identity: &PartitionIdentity) -> Vec<u8> {
         self.as_file(identity, 0, Index(0)).2
     }
 
-    /// A state file with this number: what a checkpoint says of it, its name, and its bytes. The pieces
+    /// A state file with this number: what a checkpoint says of it, its name, and its bytes. The chunks
     /// hold the changes of producers up to `producers_up_to`.
     pub fn as_file(
         &self,

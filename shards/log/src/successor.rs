@@ -25,9 +25,9 @@ use crate::flush::segment_flush::ProducerChanges;
 use crate::store::debt::late_debt;
 
 /// How much of the batches before the entries is read at once by default.
-pub const PIECE_BYTES: u64 = 512 << 10;
+pub const CHUNK_BYTES: u64 = 512 << 10;
 /// The most of them that is sent at once.
-pub const PIECE_MAX_BYTES: u64 = 8 << 20;
+pub const CHUNK_MAX_BYTES: u64 = 8 << 20;
 /// The pause after a failed copy, and after one for which the disk had no room. The leader repeats its
 /// offer as soon as it hears of the failure.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
@@ -102,7 +102,7 @@ impl PartitionLog {
                 read => read?.batches.concat(),
             };
         }
-        bytes.truncate(skip.saturating_add(PIECE_MAX_BYTES as usize));
+        bytes.truncate(skip.saturating_add(CHUNK_MAX_BYTES as usize));
         let is_same = self.compacted().swaps == swaps && skip <= bytes.len();
         Ok(is_same.then(|| Bytes::from(bytes).slice(skip..)))
     }

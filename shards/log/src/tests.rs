@@ -101,8 +101,8 @@ const REMEMBERED: u64 = 100;
 const REMEMBERED_BYTES: usize = 160;
 
 /// What a restart has of the producers' state: that of one moment, not before the checkpoint's.
-fn check_remembered(pieces: &[Bytes], flushed: Index, forgotten: u64) {
-    let entries = pieces.iter().flat_map(|piece| piece.as_chunks::<REMEMBERED_BYTES>().0);
+fn check_remembered(chunks: &[Bytes], flushed: Index, forgotten: u64) {
+    let entries = chunks.iter().flat_map(|chunk| chunk.as_chunks::<REMEMBERED_BYTES>().0);
     let indexes = entries.map(|entry| {
         assert_eq!(entry[8..], [entry[0]; REMEMBERED_BYTES - 8]);
         u64::from_le_bytes(entry[..8].try_into().expect("8 bytes"))
@@ -437,7 +437,7 @@ impl Partition {
         count
     }
 
-    /// Reads entries from `from` to `last` in pieces of `max_bytes`; each must be the one that was
+    /// Reads entries from `from` to `last` in chunks of `max_bytes`; each must be the one that was
     /// committed.
     pub(crate) async fn check_entries(
         &self,
@@ -509,7 +509,7 @@ impl Partition {
         batches.collect()
     }
 
-    /// Reads from `from` to the end in pieces of `max_bytes`; every piece must be what was
+    /// Reads from `from` to the end in chunks of `max_bytes`; every chunk must be what was
     /// committed.
     pub(crate) async fn check_from(&self, from: Offset, max_bytes: u64) -> Result<(), ReadError> {
         let end = self.log.log_end();

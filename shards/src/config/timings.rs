@@ -30,7 +30,7 @@ pub struct Timings {
     /// What a shard may have on its way to followers that were away, beyond the usual window, while clients write.
     pub catch_up_window_bytes: u64,
     /// The compacted batches that a replica is sent for each of its calls.
-    pub piece_bytes: u64,
+    pub chunk_bytes: u64,
     /// How long a request waits for the markers of its producer's previous transaction.
     pub markers_wait: Duration,
     /// A point of the backup does not wait for a commit whose markers take longer than this.
@@ -50,8 +50,8 @@ impl Timings {
             response_wait: at_least(50, 2),
             messages_in_flight_max: (4 * ms).max(32),
             catch_up_window_bytes: bytes_in(distance, 200_000_000),
-            piece_bytes: bytes_in(round_trip, 100_000_000)
-                .clamp(log::PIECE_BYTES, log::PIECE_MAX_BYTES),
+            chunk_bytes: bytes_in(round_trip, 100_000_000)
+                .clamp(log::CHUNK_BYTES, log::CHUNK_MAX_BYTES),
             markers_wait: at_least(100, 5),
             cut_markers_wait: at_least(400, 5),
         }
@@ -79,7 +79,7 @@ mod tests {
         let (near, driver) = (Timings::for_round_trip(NEAR), DriverOptions::default());
         assert_eq!(near.messages_in_flight_max, driver.messages_in_flight_max);
         assert_eq!(near.catch_up_window_bytes, driver.catch_up_window_bytes);
-        assert_eq!(near.piece_bytes, 512 << 10);
+        assert_eq!(near.chunk_bytes, 512 << 10);
         let times = [
             near.probe_wait,
             near.probe_period,

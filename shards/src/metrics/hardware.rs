@@ -34,8 +34,8 @@ const FILE_MAX_BYTES: u64 = 64 << 20;
 const BLOCK_BYTES: usize = 4096;
 /// Operations grow between these sizes while they take less than [`SHORT`]. So the queue of a slow
 /// device stays short enough for the node's own writes and heartbeats.
-const PIECE_MIN_BYTES: usize = 32 << 10;
-const PIECE_MAX_BYTES: usize = 1 << 20;
+const CHUNK_MIN_BYTES: usize = 32 << 10;
+const CHUNK_MAX_BYTES: usize = 1 << 20;
 const SHORT: Duration = Duration::from_millis(40);
 const IN_FLIGHT: usize = 4;
 const SENDING_SHARDS_MAX: u16 = 8;
@@ -171,7 +171,7 @@ async fn disk(broker: &Broker, data: &Dir, time: Duration) -> io::Result<DiskRes
         data.space().await?.available_bytes.saturating_sub(broker.options().disk_reserve_bytes);
     // All directories may be on one file system.
     let file_bytes = FILE_MAX_BYTES.min(spare_bytes / 4 / broker.directories().count() as u64);
-    if file_bytes < (IN_FLIGHT * PIECE_MAX_BYTES) as u64 {
+    if file_bytes < (IN_FLIGHT * CHUNK_MAX_BYTES) as u64 {
         return Err(io::Error::other(format!("{directory} has too little free space")));
     }
     remove_file(data).await?;
@@ -190,10 +190,10 @@ async fn disk(broker: &Broker, data: &Dir, time: Duration) -> io::Result<DiskRes
         file.write_at(buffer, position).await.map(drop)
     };
     // The WAL overwrites its files, which is faster than a first write.
-    write(PIECE_MAX_BYTES, file_bytes).await?;
+    write(CHUNK_MAX_BYTES, file_bytes).await?;
     let until = shard.now() + time / 4;
     let [p50, p99] =
-        latency(shard, time / 4, async || write(BLOCK_BYTES, PIECE_MAX_BYTES as u64).await).await?;
+        latency(shard, time / 4, async || write(BLOCK_BYTES, CHUNK_MAX_BYTES as u64).await).await?;
     // Other nodes may still measure the latency of the same disk.
     shard.sleep_until(until).await;
     let queued =
@@ -282,7 +282,7 @@ async fn bandwidth(
     operation: impl AsyncFn(usize) -> io::Result<()>,
 ) -> io::Result<f64> {
     let began = shard.now();
-    let size = Cell::new(PIECE_MIN_BYTES);
+    let size = Cell::new(CHUNK_MIN_BYTES);
     let counted = Cell::new((began, 0));
     let one_at_a_time = async || {
         // A device that limits its rate in time slices is fast within each, so sizes shrink too.
@@ -296,7 +296,7 @@ async fn bandwidth(
                 took if took < 4 * SHORT => bytes,
                 _ => bytes / 2,
             };
-            size.set(next.clamp(PIECE_MIN_BYTES, PIECE_MAX_BYTES));
+            size.set(next.clamp(CHUNK_MIN_BYTES, CHUNK_MAX_BYTES));
             counted.update(
                 |(since, sum)| if now < began + time / 4 { (now, 0) } else { (since, sum + bytes) },
             );
@@ -313,7 +313,7 @@ async fn bandwidth(
 
 /// Bytes that no device can compress.
 fn noise(shard: &Shard) -> Bytes {
-    (0..PIECE_MAX_BYTES / 8).flat_map(|_| shard.random().to_le_bytes()).collect()
+    (0..CHUNK_MAX_BYTES / 8).flat_map(|_| shard.random().to_le_bytes()).collect()
 }
 
 fn ms(time: Duration) -> f64 {

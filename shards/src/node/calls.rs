@@ -54,7 +54,7 @@ impl Feature for Core {
             stops::STOP, Meta, request => stops::respond(&broker, &request).await;
             node_tls::NODE_TLS, Meta, tested => Some(node_tls::respond(&broker, &tested).await);
             diagnosis::DIAGNOSIS, Meta, request => Some(diagnosis::respond(&broker, request).await);
-            controller::PIECE, Meta, (index, position) => broker.controller().snapshot_piece(index, position);
+            controller::SNAPSHOT_CHUNK, Meta, (index, position) => broker.controller().snapshot_chunk(index, position);
             PRODUCERS, Any, (replica, after) => producer_calls::read_producers(&broker, replica, after);
             BATCHES, Any, request => producer_calls::read_batches(&broker, request).await;
         }

@@ -100,10 +100,10 @@ impl Successors {
         of: Owner,
         upto: Index,
     ) -> Result<ProducerStates, String> {
-        let (mut pieces, mut after) = (Vec::new(), Index(0));
+        let (mut chunks, mut after) = (Vec::new(), Index(0));
         loop {
             let Changes { bytes, up_to, complete } = self.replicas.producers(of, after).await?;
-            pieces.push(bytes);
+            chunks.push(bytes);
             if complete {
                 break;
             }
@@ -112,7 +112,7 @@ impl Successors {
             }
             after = up_to;
         }
-        let producers = ProducerStates::restore(&pieces).map_err(|error| error.to_string())?;
+        let producers = ProducerStates::restore(&chunks).map_err(|error| error.to_string())?;
         match producers.committed_index() >= upto {
             true => Ok(producers),
             false => Err("it knows less than it has offered".to_owned()),

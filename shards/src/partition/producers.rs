@@ -28,7 +28,7 @@ mod transactions;
 
 use transactions::AbortedList;
 
-pub(crate) use snapshot::PIECE_MIN_BYTES;
+pub(crate) use snapshot::CHUNK_MIN_BYTES;
 pub use snapshot::{Changes, SnapshotError};
 pub(crate) use transactions::{KnownTransactions, OpenTransaction};
 
@@ -255,11 +255,11 @@ impl ProducerStates {
         }
     }
 
-    /// Combines pieces that [`changes`](Self::changes) returned, oldest first. They include all
+    /// Combines chunks that [`changes`](Self::changes) returned, oldest first. They include all
     /// entries up to [`committed_index`](Self::committed_index), so events of those entries are
     /// ignored.
-    pub fn restore<B: AsRef<[u8]>>(pieces: &[B]) -> Result<Self, SnapshotError> {
-        snapshot::decode(pieces)
+    pub fn restore<B: AsRef<[u8]>>(chunks: &[B]) -> Result<Self, SnapshotError> {
+        snapshot::decode(chunks)
     }
 
     /// The committed producers that entries after `after` have changed, oldest change first, in at

@@ -15,7 +15,7 @@ use super::gaps::{self, Aborted};
 use super::leases::{self, Lease};
 use super::queue::Queue;
 use super::reads::{self, item};
-use super::window::{Holder, Piece, Wanted, Window};
+use super::window::{Chunk, Holder, Wanted, Window};
 use super::{keys, thinning, Queues};
 use crate::fetch;
 use crate::partition::confirm_leader;
@@ -145,9 +145,9 @@ async fn read_and_acquire(
     let (rules, mut batches) = (settings.rules, Vec::new());
     let unpacked =
         queue.queues.unpacked.find(queue.id, from).flatten().filter(|_| rules.is_sparse());
-    let pieces = if let Some(unpacked) = &unpacked {
+    let chunks = if let Some(unpacked) = &unpacked {
         let free = queue.look(|it| Vec::from_iter(it.free_in(unpacked.offsets(), rules)));
-        thinning::pieces(unpacked, free.unwrap_or_default(), Room { wanted, ..*room })
+        thinning::chunks(unpacked, free.unwrap_or_default(), Room { wanted, ..*room })
     } else {
         let expected =
             |it: &Window| reads::expected_bytes(queue, it.free_in(from..i64::MAX, rules), records);
@@ -155,14 +155,14 @@ async fn read_and_acquire(
         let (found, aborted) =
             reads::batches(queue, from, bytes, (room.bytes, room.is_empty)).await?;
         batches = found;
-        pieces(queue, from, &batches, aborted, records).await?
+        chunks(queue, from, &batches, aborted, records).await?
     };
-    if pieces.is_empty() {
+    if chunks.is_empty() {
         return Ok(None);
     }
     let until = queue.broker.shard().now() + settings.lock_duration;
     let acquired = queue.change(|window, it| {
-        window.acquire(&pieces, (holder, until), (wanted, isolated), it.rules)
+        window.acquire(&chunks, (holder, until), (wanted, isolated), it.rules)
     });
     let Some(acquired) = acquired.filter(|it| !it.is_empty()) else { return Ok(None) };
     let mut records = Vec::new();
@@ -187,19 +187,19 @@ async fn read_and_acquire(
     Ok(Some(Delivery { records, acquired, has_followers: false }))
 }
 
-async fn pieces(
+async fn chunks(
     queue: &Queue,
     from: i64,
     batches: &[Batch],
     aborted: Aborted,
     wanted: usize,
-) -> Result<Vec<Piece>, ErrorCode> {
+) -> Result<Vec<Chunk>, ErrorCode> {
     if !batches.iter().any(|it| gaps::is_sparse(&it.header)) {
-        return Ok(gaps::pieces(from, batches, &aborted, wanted));
+        return Ok(gaps::chunks(from, batches, &aborted, wanted));
     }
     let batches = batches.to_vec();
     let decoding =
-        queue.broker.shard().blocking(move || gaps::pieces(from, &batches, &aborted, wanted));
+        queue.broker.shard().blocking(move || gaps::chunks(from, &batches, &aborted, wanted));
     decoding.await.or(Err(ErrorCode::KafkaStorageError))
 }
 

@@ -9,29 +9,29 @@ use net::batch::{Batch, BatchHeader};
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
 
-use super::window::Piece;
+use super::window::Chunk;
 
 /// The offset of each abort marker, by producer id and first offset.
 pub(super) type Aborted = BTreeMap<(i64, i64), i64>;
 
-/// Whether compaction has left only some of its records. [`pieces`] then decompresses it.
+/// Whether compaction has left only some of its records. [`chunks`] then decompresses it.
 pub(super) fn is_sparse(header: &BatchHeader) -> bool {
     !header.is_control() && (1..=header.last_offset_delta).contains(&header.record_count)
 }
 
-/// Consecutive pieces from `from` on. Sparse batches are read only for the `wanted` records.
-pub(super) fn pieces(
+/// Consecutive chunks from `from` on. Sparse batches are read only for the `wanted` records.
+pub(super) fn chunks(
     from: i64,
     batches: &[Batch],
     aborted: &Aborted,
     mut wanted: usize,
-) -> Vec<Piece> {
-    let mut pieces = Vec::<Piece>::with_capacity(batches.len());
+) -> Vec<Chunk> {
+    let mut chunks = Vec::<Chunk>::with_capacity(batches.len());
     let mut end = from;
     let mut add = |offsets: Range<i64>| {
         let gap = std::mem::replace(&mut end, offsets.end)..offsets.start;
-        let both = [Piece { offsets: gap, is_gap: true }, Piece { offsets, is_gap: false }];
-        pieces.extend(both.into_iter().filter(|it| !it.offsets.is_empty()));
+        let both = [Chunk { offsets: gap, is_gap: true }, Chunk { offsets, is_gap: false }];
+        chunks.extend(both.into_iter().filter(|it| !it.offsets.is_empty()));
     };
     for batch in batches {
         let next = batch.header.next_offset();
@@ -51,7 +51,7 @@ pub(super) fn pieces(
         }
         add(next..next);
     }
-    pieces
+    chunks
 }
 
 pub(super) fn has_jobs(header: &BatchHeader, aborted: &Aborted) -> bool {

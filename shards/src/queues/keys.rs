@@ -1,7 +1,7 @@
 //! Reads the keys of an ordered queue's next records, before any of them can be acquired.
 //!
 //! Only their hashes are kept, and those that an earlier leader has stored need no read.
-//! Batches are decompressed piece by piece, on a thread.
+//! Batches are decompressed chunk by chunk, on a thread.
 
 use std::ops::{ControlFlow, Range};
 use std::rc::Rc;

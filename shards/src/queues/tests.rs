@@ -14,7 +14,7 @@ use rt::Instant;
 
 use super::settings::WAITING_LIMIT;
 use super::stores::CALL_BYTES;
-use super::window::{Holder, Key, Keys, Piece, Rules, Verdict, Versions, Wanted, Window};
+use super::window::{Chunk, Holder, Key, Keys, Rules, Verdict, Versions, Wanted, Window};
 
 const END: i64 = 400;
 const SECOND: Duration = Duration::from_secs(1);
@@ -44,13 +44,13 @@ fn holder(session: u64) -> Holder {
 }
 
 /// Batches of 1 to 60 offsets, of which every fifth is a gap.
-fn log() -> Vec<Piece> {
+fn log() -> Vec<Chunk> {
     let ends = [3, 4, 14, 74, 80, 81, 82, 100, 160, 260, 261, 270, 300, 340, 370, END];
     let starts = [0].into_iter().chain(ends);
     starts
         .zip(ends)
         .enumerate()
-        .map(|(at, (start, end))| Piece { offsets: start..end, is_gap: at % 5 == 4 })
+        .map(|(at, (start, end))| Chunk { offsets: start..end, is_gap: at % 5 == 4 })
         .collect()
 }
 
@@ -155,13 +155,13 @@ impl Model {
         }
         let isolated = self.window.next_isolated(self.rules);
         let Some(from) = self.window.next_offset(0, self.rules) else { return 0 };
-        let pieces = Vec::from_iter(log().into_iter().filter(|it| it.offsets.end > from));
+        let chunks = Vec::from_iter(log().into_iter().filter(|it| it.offsets.end > from));
         let (wanted, until) = (
             Wanted { records, is_exact, range_records: 5 },
             Instant::ZERO + Duration::from_secs(session),
         );
         let (acquired, mut count) = (
-            self.window.acquire(&pieces, (&holder(session), until), (wanted, isolated), self.rules),
+            self.window.acquire(&chunks, (&holder(session), until), (wanted, isolated), self.rules),
             0,
         );
         for it in acquired {

@@ -15,7 +15,7 @@ use net::ErrorCode;
 
 use super::delivery::Room;
 use super::queue::Queue;
-use super::window::Piece;
+use super::window::Chunk;
 
 /// A batch that decompresses to more is sent whole.
 const UNPACKED_MAX_BYTES: usize = 32 << 20;
@@ -89,16 +89,16 @@ async fn unpack(queue: &Queue, batch: &Batch) -> Option<Rc<Unpacked>> {
     unpacked
 }
 
-/// The pieces of an unpacked batch, as far as the response has room for its `free` records. The
+/// The chunks of an unpacked batch, as far as the response has room for its `free` records. The
 /// batch has all records that may still be delivered, so a free offset without one is a gap.
-pub(super) fn pieces(unpacked: &Unpacked, free: Vec<Range<i64>>, room: Room) -> Vec<Piece> {
-    let (mut pieces, Range { mut start, mut end }) = (Vec::new(), unpacked.offsets());
+pub(super) fn chunks(unpacked: &Unpacked, free: Vec<Range<i64>>, room: Room) -> Vec<Chunk> {
+    let (mut chunks, Range { mut start, mut end }) = (Vec::new(), unpacked.offsets());
     let mut add_gap = |offsets: Range<i64>| {
         if !offsets.is_empty() {
             let records = std::mem::replace(&mut start, offsets.end)..offsets.start;
-            pieces.extend([
-                Piece { offsets: records, is_gap: false },
-                Piece { offsets, is_gap: true },
+            chunks.extend([
+                Chunk { offsets: records, is_gap: false },
+                Chunk { offsets, is_gap: true },
             ]);
         }
     };
@@ -116,7 +116,7 @@ pub(super) fn pieces(unpacked: &Unpacked, free: Vec<Range<i64>>, room: Room) -> 
         }
         add_gap(next..offsets.end);
     }
-    pieces.push(Piece { offsets: start..end, is_gap: false });
-    pieces.retain(|it| !it.offsets.is_empty());
-    pieces
+    chunks.push(Chunk { offsets: start..end, is_gap: false });
+    chunks.retain(|it| !it.offsets.is_empty());
+    chunks
 }

@@ -67,7 +67,7 @@ impl Site {
         let (flushed, _) = segments.flushed();
         let stored = match segments.producers() {
             Some([]) => Some(ProducerStates::new(flushed)),
-            Some(pieces) => ProducerStates::restore(pieces).ok(),
+            Some(chunks) => ProducerStates::restore(chunks).ok(),
             None => None,
         };
         let mut scan = stored.as_ref().map(Scan::after).unwrap_or_default();

@@ -78,7 +78,7 @@ struct Contents {
     producers: Vec<u8>,
 }
 
-/// Asks the replicas of other nodes without a network between them, in small pieces.
+/// Asks the replicas of other nodes without a network between them, in small chunks.
 struct Others {
     shard: Shard,
     model: Rc<RefCell<Model>>,

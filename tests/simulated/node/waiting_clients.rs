@@ -169,8 +169,8 @@ fn frames_that_trickle_in_leave_memory_to_others_and_all_arrive() {
             shard.sleep(SECOND).await;
             for _ in 0..2 {
                 let frame = client.encode(&request, PRODUCE_VERSION).unwrap();
-                for piece in frame.chunks(2000) {
-                    client.send_bytes(frame.slice_ref(piece)).await.unwrap();
+                for chunk in frame.chunks(2000) {
+                    client.send_bytes(frame.slice_ref(chunk)).await.unwrap();
                     shard.sleep(SECOND / 10).await;
                 }
                 client.receive_frame().await.unwrap();
@@ -184,8 +184,8 @@ fn frames_that_trickle_in_leave_memory_to_others_and_all_arrive() {
         run_client(&node.world, node.address, async |shard, client| {
             let frame = client.encode(&produce(0, 100_000, 5000), PRODUCE_VERSION).unwrap();
             let began = shard.now();
-            for piece in frame.chunks(20_000) {
-                client.send_bytes(frame.slice_ref(piece)).await.unwrap();
+            for chunk in frame.chunks(20_000) {
+                client.send_bytes(frame.slice_ref(chunk)).await.unwrap();
                 shard.sleep(SECOND / 10).await;
             }
             client.receive_frame().await.unwrap();

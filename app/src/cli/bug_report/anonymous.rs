@@ -47,25 +47,25 @@ pub(crate) fn replace(report: &mut Value, names: &[String]) -> std::io::Result<(
     let mut numbers = BTreeMap::new();
     each_text(report, "", &mut |key, text| {
         let mut replaced = String::new();
-        for (piece, is_word) in pieces(text) {
+        for (part, is_word) in parts(text) {
             // A partition is the name of its topic with a number.
-            let topic = piece.rsplit_once('-').filter(|it| names.contains(it.0) && is_number(it.1));
-            let name = topic.filter(|_| !names.contains(piece)).map_or(piece, |it| it.0);
-            let (before, rest) = text.split_at(piece.as_ptr() as usize - text.as_ptr() as usize);
-            let rest = &rest[piece.len()..];
+            let topic = part.rsplit_once('-').filter(|it| names.contains(it.0) && is_number(it.1));
+            let name = topic.filter(|_| !names.contains(part)).map_or(part, |it| it.0);
+            let (before, rest) = text.split_at(part.as_ptr() as usize - text.as_ptr() as usize);
+            let rest = &rest[part.len()..];
             let is_label = rest.starts_with("=\"");
             // Most numbers in a sample are no names.
             let label = before.strip_suffix("=\"").unwrap_or_default();
             let is_named = LABELS.iter().any(|it| label.ends_with(it));
             let is_name =
                 names.contains(name) && (is_named || !is_number(name) || key != "samples");
-            let is_name = is_name || key == "log" && is_quoted(before, piece, rest);
+            let is_name = is_name || key == "log" && is_quoted(before, part, rest);
             if is_word && !is_label && (is_name || unknown.contains(name)) {
                 let next = numbers.len() + 1;
                 let number = numbers.entry(name.to_owned()).or_insert(next);
-                replaced += &format!("name{number}{}", &piece[name.len()..]);
+                replaced += &format!("name{number}{}", &part[name.len()..]);
             } else {
-                replaced += piece;
+                replaced += part;
             }
         }
         *text = replaced;
@@ -131,11 +131,11 @@ fn values_of<'a>(label: &'a str, text: &'a str) -> impl Iterator<Item = &'a str>
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    pieces(text).filter(|it| it.1).map(|it| it.0)
+    parts(text).filter(|it| it.1).map(|it| it.0)
 }
 
-/// The text in pieces, each with whether it is a word. An IP address is one word.
-fn pieces(mut rest: &str) -> impl Iterator<Item = (&str, bool)> {
+/// The text in parts, each with whether it is a word. An IP address is one word.
+fn parts(mut rest: &str) -> impl Iterator<Item = (&str, bool)> {
     let is_letter = |it: char| it.is_alphanumeric() || it == '_';
     std::iter::from_fn(move || {
         let run = |is_part: &dyn Fn(char) -> bool| {
@@ -151,9 +151,9 @@ fn pieces(mut rest: &str) -> impl Iterator<Item = (&str, bool)> {
                 .len(),
             false => first.len_utf8(),
         };
-        let piece;
-        (piece, rest) = rest.split_at(length);
-        Some((piece, is_address || is_letter(first)))
+        let part;
+        (part, rest) = rest.split_at(length);
+        Some((part, is_address || is_letter(first)))
     })
 }
 

@@ -227,7 +227,7 @@ fn state_file(file: &StateReport) -> Value {
     json!({
         "name": file.name,
         "epochs": file.chunks.epochs.len(),
-        "producers_bytes": file.chunks.producers.iter().map(|piece| piece.len()).sum::<usize>(),
+        "producers_bytes": file.chunks.producers.iter().map(|chunk| chunk.len()).sum::<usize>(),
         "used_bytes": file.end,
         "file_bytes": file.file_bytes,
         "ends_early": file.stop.as_ref().map(ToString::to_string),

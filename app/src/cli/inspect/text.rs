@@ -168,7 +168,7 @@ fn describe_segment(report: &SegmentReport) -> String {
 }
 
 fn describe_state(file: &StateReport) -> String {
-    let producers_bytes: usize = file.chunks.producers.iter().map(|piece| piece.len()).sum();
+    let producers_bytes: usize = file.chunks.producers.iter().map(|chunk| chunk.len()).sum();
     let mut out = format!(
         "  {} epochs and {producers_bytes} bytes about producers, {} of {} bytes\n",
         file.chunks.epochs.len(),

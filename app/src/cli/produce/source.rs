@@ -1,6 +1,6 @@
 //! Standard input as blocks of lines, and the progress bar of a file.
 //!
-//! A thread reads the next piece while the shard sends the last one. Nobody waits for that thread,
+//! A thread reads the next chunk while the shard sends the last one. Nobody waits for that thread,
 //! so a failure ends the command even while the input is silent.
 
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ use super::job::Job;
 use crate::cli::{output, progress};
 use crate::failure::{Exit, Failure};
 
-const PIECE_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 /// The command sends the lines that it has once a pipe is silent for this time.
 const PAUSE: Duration = Duration::from_millis(5);
 /// The maximum time for which it collects the lines of a pipe.
@@ -33,7 +33,7 @@ const AHEAD_LIMIT: Duration = Duration::from_secs(5);
 const AHEAD_MAX_BYTES: u64 = 128 << 20;
 
 /// A buffer, and how much of it is filled.
-type Piece = io::Result<(Vec<u8>, usize)>;
+type Chunk = io::Result<(Vec<u8>, usize)>;
 
 pub(crate) struct Source {
     shard: Shard,
@@ -41,7 +41,7 @@ pub(crate) struct Source {
     splitter: Splitter,
     /// The results of [`Source::next`] that were read ahead.
     ahead: VecDeque<Result<Option<Block>, Failure>>,
-    pieces: ThreadReceiver<Piece>,
+    chunks: ThreadReceiver<Chunk>,
     /// Returns buffers to the thread. It has two, which limits how far it reads ahead.
     spare: mpsc::Sender<Vec<u8>>,
     /// Only if the input is a file.
@@ -73,12 +73,12 @@ impl Source {
         start_bytes: u64,
         mut read: impl FnMut(&mut [u8]) -> io::Result<usize> + Send + 'static,
     ) -> Result<Source, Failure> {
-        let ((filled, pieces), (spare, returned)) = (channel(), mpsc::channel());
+        let ((filled, chunks), (spare, returned)) = (channel(), mpsc::channel());
         let read_all = move || {
-            for buffer in [vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]].into_iter().chain(returned) {
-                let piece = read_piece(&mut read, buffer);
-                let is_last = !matches!(piece, Ok((_, 1..)));
-                if filled.send(piece).is_err() || is_last {
+            for buffer in [vec![0; CHUNK_BYTES], vec![0; CHUNK_BYTES]].into_iter().chain(returned) {
+                let chunk = read_chunk(&mut read, buffer);
+                let is_last = !matches!(chunk, Ok((_, 1..)));
+                if filled.send(chunk).is_err() || is_last {
                     break;
                 }
             }
@@ -90,7 +90,7 @@ impl Source {
             kind,
             splitter,
             ahead: VecDeque::new(),
-            pieces,
+            chunks,
             spare,
             size_bytes,
             start_bytes,
@@ -186,43 +186,43 @@ impl Source {
     }
 
     async fn wait(&mut self) -> Result<(), Failure> {
-        let piece = if self.splitter.is_undecided() && self.size_bytes.is_none() {
+        let chunk = if self.splitter.is_undecided() && self.size_bytes.is_none() {
             let deadline =
                 *self.line_feed_deadline.get_or_insert(self.shard.now() + LINE_FEED_WAIT);
-            let Ok(piece) = self.shard.timeout_at(deadline, self.pieces.recv()).await else {
+            let Ok(chunk) = self.shard.timeout_at(deadline, self.chunks.recv()).await else {
                 self.splitter.end_lines_at_cr();
                 return Ok(());
             };
-            piece
+            chunk
         } else {
-            self.pieces.recv().await
+            self.chunks.recv().await
         };
-        self.add(piece)
+        self.add(chunk)
     }
 
-    /// Reads on while input keeps coming, until another piece might pass this position.
+    /// Reads on while input keeps coming, until another chunk might pass this position.
     async fn read_up_to(&mut self, position: u64) -> Result<(), Failure> {
         let deadline = self.shard.now() + LINGER;
-        while self.read_bytes + PIECE_BYTES as u64 <= position && !self.splitter.is_finished() {
-            let piece = match self.size_bytes {
-                Some(_) => Ok(self.pieces.recv().await),
+        while self.read_bytes + CHUNK_BYTES as u64 <= position && !self.splitter.is_finished() {
+            let chunk = match self.size_bytes {
+                Some(_) => Ok(self.chunks.recv().await),
                 None if self.shard.now() < deadline => {
-                    self.shard.timeout(PAUSE, self.pieces.recv()).await
+                    self.shard.timeout(PAUSE, self.chunks.recv()).await
                 }
                 None => break,
             };
-            let Ok(piece) = piece else { break };
-            self.add(piece)?;
+            let Ok(chunk) = chunk else { break };
+            self.add(chunk)?;
         }
         Ok(())
     }
 
-    fn add(&mut self, piece: Option<Piece>) -> Result<(), Failure> {
-        let piece = piece.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
-        let (buffer, length) = piece.map_err(unreadable)?;
+    fn add(&mut self, chunk: Option<Chunk>) -> Result<(), Failure> {
+        let chunk = chunk.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
+        let (buffer, length) = chunk.map_err(unreadable)?;
         self.splitter.push(&buffer[..length]);
         self.read_bytes += length as u64;
-        // The thread has ended if this was the last piece.
+        // The thread has ended if this was the last chunk.
         let _ = self.spare.send(buffer);
         Ok(())
     }
@@ -232,7 +232,7 @@ fn standard_input() -> Result<File, Failure> {
     io::stdin().as_fd().try_clone_to_owned().map(File::from).map_err(unreadable)
 }
 
-fn read_piece(read: &mut impl FnMut(&mut [u8]) -> io::Result<usize>, mut buffer: Vec<u8>) -> Piece {
+fn read_chunk(read: &mut impl FnMut(&mut [u8]) -> io::Result<usize>, mut buffer: Vec<u8>) -> Chunk {
     loop {
         match read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -11,7 +11,7 @@ use wal::{FieldError, Fields, GroupId, Identity, Index, Owner, ReplicaId, Term};
 use super::Format;
 
 pub(crate) const BLOCK_BYTES: u64 = 4096;
-/// Files are read in pieces of this size; a longer frame is read whole.
+/// Files are read in chunks of this size; a longer frame is read whole.
 const WINDOW_BYTES: u64 = 1 << 20;
 const FRAME_HEADER_BYTES: usize = 64;
 const RECORD_HEADER_BYTES: usize = 48;

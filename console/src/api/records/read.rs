@@ -390,10 +390,10 @@ impl Reading {
         });
         // The records are JSON already, and become the first field.
         let rest = rest.to_string();
-        let mut pieces = vec![&b"{\"records\":["[..]];
-        pieces.extend(self.merge.records.iter().flat_map(|it| [&b","[..], &it.json]).skip(1));
-        pieces.extend([&b"],"[..], &rest.as_bytes()[1..], b"\n"]);
-        let reply = Reply::of("application/json", pieces.concat().into());
+        let mut chunks = vec![&b"{\"records\":["[..]];
+        chunks.extend(self.merge.records.iter().flat_map(|it| [&b","[..], &it.json]).skip(1));
+        chunks.extend([&b"],"[..], &rest.as_bytes()[1..], b"\n"]);
+        let reply = Reply::of("application/json", chunks.concat().into());
         let is_forwards = self.start.direction == Direction::Forwards;
         let offsets = if is_forwards { self.start.offsets } else { before };
         Ok(Page { reply, offsets, lanes: self.lanes })

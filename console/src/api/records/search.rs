@@ -12,8 +12,8 @@ use crate::error::{Error, Result};
 use crate::http::query::Query;
 
 const SEARCH_MAX_BYTES: usize = 1024;
-/// A field is folded in pieces of this size, because folding can triple its length.
-const PIECE_BYTES: usize = 64 << 10;
+/// A field is folded in chunks of this size, because folding can triple its length.
+const CHUNK_BYTES: usize = 64 << 10;
 const DOT_ABOVE: char = '\u{307}';
 
 /// Recent characters that fold to a single one, each with that one, by their lowest bits.
@@ -107,13 +107,13 @@ impl Text {
     fn is_in_folded(&mut self, mut rest: &[u8]) -> bool {
         self.folded.clear();
         while !rest.is_empty() {
-            // A piece does not end within a character, and a match may begin in the previous piece.
+            // A chunk does not end within a character, and a match may begin in the previous chunk.
             let continuation =
-                rest.iter().skip(PIECE_BYTES).take(3).take_while(|it| **it >> 6 == 2);
-            let piece;
-            (piece, rest) = rest.split_at(rest.len().min(PIECE_BYTES + continuation.count()));
+                rest.iter().skip(CHUNK_BYTES).take(3).take_while(|it| **it >> 6 == 2);
+            let chunk;
+            (chunk, rest) = rest.split_at(rest.len().min(CHUNK_BYTES + continuation.count()));
             self.folded.drain(..self.folded.len().saturating_sub(self.needle.needle().len()));
-            fold(piece, &mut self.known, &mut self.folded);
+            fold(chunk, &mut self.known, &mut self.folded);
             if self.needle.find(&self.folded).is_some() {
                 return true;
             }
@@ -209,8 +209,8 @@ mod tests {
     }
 
     #[test]
-    fn a_match_may_cross_the_end_of_a_piece() {
-        for padding in PIECE_BYTES - 12..PIECE_BYTES + 2 {
+    fn a_match_may_cross_the_end_of_a_chunk() {
+        for padding in CHUNK_BYTES - 12..CHUNK_BYTES + 2 {
             assert!(finds("i𐐨öß", "x".repeat(padding) + "İ𐐀ÖSS"), "{padding}");
         }
     }

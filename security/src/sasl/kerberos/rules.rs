@@ -102,11 +102,11 @@ impl Rule {
 
 /// Replaces each `$N` with that part. None if there is no such part.
 fn formatted(format: &str, parts: &[&str]) -> Option<String> {
-    let mut pieces = format.split('$');
-    let mut name = pieces.next()?.to_owned();
-    for piece in pieces {
-        let rest = piece.trim_start_matches(|it: char| it.is_ascii_digit());
-        name += parts.get(piece[..piece.len() - rest.len()].parse::<usize>().ok()?)?;
+    let mut chunks = format.split('$');
+    let mut name = chunks.next()?.to_owned();
+    for chunk in chunks {
+        let rest = chunk.trim_start_matches(|it: char| it.is_ascii_digit());
+        name += parts.get(chunk[..chunk.len() - rest.len()].parse::<usize>().ok()?)?;
         name += rest;
     }
     Some(name)

@@ -1,7 +1,7 @@
 //! Rewrites a PKCS#12 file from BER to DER, which is all that its library reads.
 //!
 //! Bouncy Castle and NSS stream their output: lengths are indefinite, and byte strings come in
-//! pieces. The file's MAC covers the contents as they were written, so it cannot be verified on the
+//! chunks. The file's MAC covers the contents as they were written, so it cannot be verified on the
 //! rewritten ones. Nothing is decrypted here. Pure.
 
 use crate::tls::der::{wrap, Values, FIRST, INTEGER, OCTETS, OID, SEQUENCE};
@@ -79,7 +79,7 @@ fn take_value(bytes: &mut &[u8], previous: Option<u8>, depth: usize) -> Option<V
     // Encrypted content is a byte string with an implicit tag. It follows its algorithm.
     let is_encrypted_content = tag == FIRST && previous == Some(SEQUENCE);
     Some(if tag == OCTETS | CONSTRUCTED || is_encrypted_content {
-        let contents = members.into_iter().flat_map(|piece| piece.contents).collect();
+        let contents = members.into_iter().flat_map(|chunk| chunk.contents).collect();
         Value { tag: tag & !CONSTRUCTED, contents }
     } else {
         Value { tag, contents: members.iter().flat_map(Value::encoded).collect() }
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_are_joined_and_damage_is_refused() {
+    fn chunks_are_joined_and_damage_is_refused() {
         let streamed = [0x30, 0x80, 0x24, 0x80, 4, 1, 7, 4, 2, 8, 9, 0, 0, 0, 0];
         assert_eq!(to_der(&streamed).unwrap(), [0x30, 5, 4, 3, 7, 8, 9]);
         for length in 0..streamed.len() {

@@ -68,7 +68,7 @@ impl Summary {
         self.full == self.number
     }
 
-    /// The pieces of the point, and its checksum.
+    /// The chunks of the point, and its checksum.
     pub fn encode(&self, changes: &Changes) -> (Vec<Bytes>, u32) {
         let (mut out, body) = (Vec::new(), changes.encode());
         let Summary { number, term, full, consistent, claim, oldest, behind_bytes, .. } = *self;

@@ -213,10 +213,10 @@ fn heads_are_pinned_and_read_back() {
 
 #[test]
 fn a_point_is_pinned_and_read_back() {
-    let ((pieces, crc), golden) = (summary().encode(&changes()), unhex(POINT));
-    assert_eq!(pieces.concat(), golden);
+    let ((chunks, crc), golden) = (summary().encode(&changes()), unhex(POINT));
+    assert_eq!(chunks.concat(), golden);
     assert_eq!(Summary::decode_whole(&golden), Ok((summary(), changes(), crc)));
-    assert_eq!(Summary::decode(&pieces[0]), Ok((summary(), golden.len() as u64)));
+    assert_eq!(Summary::decode(&chunks[0]), Ok((summary(), golden.len() as u64)));
     for (byte, quality) in [(1, Quality::Consistent), (2, Quality::Claim)] {
         let summary = Summary { quality, ..summary() };
         let bytes = point(&summary, &Changes::default());

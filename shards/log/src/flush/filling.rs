@@ -23,8 +23,8 @@ use crate::store::spans::Span;
 use crate::syncs::is_full;
 use crate::types::{Offset, PartitionIdentity};
 
-/// A repair copies in pieces of this size.
-const PIECE_BYTES: u64 = 512 << 10;
+/// A repair copies in chunks of this size.
+const CHUNK_BYTES: u64 = 512 << 10;
 /// Several files in a step share its syncs, but none is freed before it ends.
 const FILES_PER_STEP: usize = 4;
 /// Filling with at most this debt stops when the shard keeps WAL files again.
@@ -131,7 +131,7 @@ impl LogContext {
         let Some(holes) = self.files.holes(identity, base).await? else { return Ok(()) };
         let file = self.files.segment(identity, base).await?;
         let reader = self.files.reader(identity, base).await?;
-        let mut left = Vec::from_iter(runs(&holes.spans(0, |_| true)).flat_map(pieces));
+        let mut left = Vec::from_iter(runs(&holes.spans(0, |_| true)).flat_map(chunks));
         while let Some(Range { start, end }) = left.pop() {
             match reader.read(start, (end - start) as usize).await {
                 Ok(bytes) if bytes.is_empty() => {}
@@ -235,6 +235,6 @@ fn runs(spans: &[Span]) -> impl Iterator<Item = Range<u64>> + '_ {
     })
 }
 
-fn pieces(Range { start, end }: Range<u64>) -> impl Iterator<Item = Range<u64>> {
-    (start..end).step_by(PIECE_BYTES as usize).map(move |at| at..end.min(at + PIECE_BYTES))
+fn chunks(Range { start, end }: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    (start..end).step_by(CHUNK_BYTES as usize).map(move |at| at..end.min(at + CHUNK_BYTES))
 }

@@ -42,12 +42,12 @@ pub(super) struct SegmentWrite {
 pub(super) struct Run {
     pub position: u64,
     pub end: u64,
-    pub pieces: Vec<Piece>,
+    pub chunks: Vec<Chunk>,
 }
 
 /// Bytes of one batch of a `SegmentWrite`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Piece {
+pub(super) struct Chunk {
     pub batch: usize,
     pub bytes: Range<usize>,
 }
@@ -55,15 +55,15 @@ pub(super) struct Piece {
 impl Run {
     /// Its part within these positions.
     pub(crate) fn slice(&self, Range { start: position, end }: Range<u64>) -> Run {
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         let mut start = self.position;
-        for Piece { batch, bytes } in &self.pieces {
+        for Chunk { batch, bytes } in &self.chunks {
             let in_batch = |at: u64| bytes.end.min(bytes.start + at.saturating_sub(start) as usize);
             let part = in_batch(position)..in_batch(end);
-            pieces.extend((!part.is_empty()).then_some(Piece { batch: *batch, bytes: part }));
+            chunks.extend((!part.is_empty()).then_some(Chunk { batch: *batch, bytes: part }));
             start += bytes.len() as u64;
         }
-        Run { position, end, pieces }
+        Run { position, end, chunks }
     }
 }
 
@@ -84,16 +84,16 @@ impl SegmentWrite {
                     continue;
                 }
                 let bytes = (part.start - start) as usize..(part.end - start) as usize;
-                let piece = Piece { batch: number, bytes };
+                let chunk = Chunk { batch: number, bytes };
                 match runs.last_mut().filter(|run| run.end == part.start) {
                     Some(run) => {
                         run.end = part.end;
-                        run.pieces.push(piece);
+                        run.chunks.push(chunk);
                     }
                     None => {
                         let Range { start: position, end } = part;
                         assert_eq!(position % BLOCK, 0, "a run begins with a block");
-                        runs.push(Run { position, end, pieces: vec![piece] });
+                        runs.push(Run { position, end, chunks: vec![chunk] });
                     }
                 }
             }

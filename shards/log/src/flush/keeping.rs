@@ -11,7 +11,7 @@ use rt::{Dir, File};
 use wal::read_errors::is_corruption;
 use wal::{KeptFile, Location};
 
-use super::flush_plan::{Piece, Run, SegmentWrite};
+use super::flush_plan::{Chunk, Run, SegmentWrite};
 use crate::checkpoint::BLOCK;
 use crate::context::LogContext;
 use crate::partition::PartitionInner;
@@ -89,7 +89,7 @@ pub(super) async fn leave_hole(
 
 fn is_worth_keeping(keeping: Keeping, segment: &SegmentWrite, run: &Run) -> bool {
     let bytes = run.end - run.position;
-    bytes >= run.pieces.len() as u64 * keeping.batch_min_bytes
+    bytes >= run.chunks.len() as u64 * keeping.batch_min_bytes
         && bytes >= by_file(segment, run).len() as u64 * keeping.link_min_bytes
 }
 
@@ -129,9 +129,9 @@ async fn keep_files(
 ) -> io::Result<Result<Vec<(KeptFile, Vec<Extent>)>, Range<u64>>> {
     let mut parts = Vec::new();
     let mut start = run.position;
-    for pieces in by_file(segment, run) {
-        let end = start + pieces.iter().map(|it| it.bytes.len() as u64).sum::<u64>();
-        let locations = pieces.iter().filter_map(|piece| locate(segment, piece));
+    for chunks in by_file(segment, run) {
+        let end = start + chunks.iter().map(|it| it.bytes.len() as u64).sum::<u64>();
+        let locations = chunks.iter().filter_map(|chunk| locate(segment, chunk));
         let Some(last) = locations.clone().max() else { return Ok(Err(start..end)) };
         let Some(file) = context.reader.keep(last).await? else { return Ok(Err(start..end)) };
         let extent = |it: Location| Extent { position: it.position as u32, length: it.length };
@@ -141,23 +141,23 @@ async fn keep_files(
     Ok(Ok(parts))
 }
 
-fn by_file<'a>(segment: &SegmentWrite, run: &'a Run) -> Vec<&'a [Piece]> {
-    let file = |piece: &Piece| locate(segment, piece).map(|it| it.file);
-    run.pieces.chunk_by(|left, right| file(left) == file(right)).collect()
+fn by_file<'a>(segment: &SegmentWrite, run: &'a Run) -> Vec<&'a [Chunk]> {
+    let file = |chunk: &Chunk| locate(segment, chunk).map(|it| it.file);
+    run.chunks.chunk_by(|left, right| file(left) == file(right)).collect()
 }
 
 /// Where the WAL has written these bytes. A batch is the end of its record.
-fn locate(segment: &SegmentWrite, piece: &Piece) -> Option<Location> {
-    let batch = &segment.batches[piece.batch];
+fn locate(segment: &SegmentWrite, chunk: &Chunk) -> Option<Location> {
+    let batch = &segment.batches[chunk.batch];
     let record = match batch.payload {
         _ if batch.staged.is_some() => return None,
         Payload::Memory { location, .. } => location?,
         Payload::Wal(location) => location,
     };
-    let skipped = u64::from(record.length.checked_sub(batch.length)?) + piece.bytes.start as u64;
+    let skipped = u64::from(record.length.checked_sub(batch.length)?) + chunk.bytes.start as u64;
     Some(Location {
         position: record.position + skipped,
-        length: piece.bytes.len() as u32,
+        length: chunk.bytes.len() as u32,
         ..record
     })
 }

@@ -63,13 +63,13 @@ pub struct FlushedCheckpoint {
 /// Changes of a partition's producer state.
 #[derive(Debug, Clone)]
 pub struct ProducerChanges {
-    /// Opaque here. `PartitionLog::open` returns all pieces in order.
+    /// Opaque here. `PartitionLog::open` returns all chunks in order.
     pub bytes: Bytes,
-    /// Changes by entries up to this one are in this piece or an earlier one.
+    /// Changes by entries up to this one are in this chunk or an earlier one.
     pub up_to: Index,
     /// There was no later change at the time of the request.
     pub complete: bool,
-    /// The size of the whole state in one piece.
+    /// The size of the whole state in one chunk.
     pub state_bytes: usize,
 }
 

@@ -13,7 +13,7 @@ use rt::disk::Disk;
 use rt::{Buf, File, Mutation};
 use wal::Location;
 
-use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
+use super::flush_plan::{Chunk, Progress, Run, SegmentWrite};
 use super::keeping::{self, Hole};
 use super::segment_flush::{CheckpointSink, FlushError};
 use super::staged_batches::Layout;
@@ -199,8 +199,8 @@ async fn write_segment(
 /// The last blocks of a run, which need no read of the WAL.
 fn in_memory(segment: &SegmentWrite, run: Run) -> Run {
     let is_there =
-        |it: &&Piece| matches!(segment.batches[it.batch].payload, Payload::Memory { .. });
-    let bytes: usize = run.pieces.iter().rev().take_while(is_there).map(|it| it.bytes.len()).sum();
+        |it: &&Chunk| matches!(segment.batches[it.batch].payload, Payload::Memory { .. });
+    let bytes: usize = run.chunks.iter().rev().take_while(is_there).map(|it| it.bytes.len()).sum();
     run.slice((run.end - bytes as u64).next_multiple_of(BLOCK)..run.end)
 }
 
@@ -212,7 +212,7 @@ enum Target<'a> {
     Cache(&'a File),
 }
 
-/// Copies pieces of batches into aligned buffers and writes those, one after the other.
+/// Copies chunks of batches into aligned buffers and writes those, one after the other.
 async fn write_run(
     partition: &PartitionInner,
     segment: &SegmentWrite,
@@ -226,7 +226,7 @@ async fn write_run(
     assert!(run.position.is_multiple_of(BLOCK), "a direct write begins with a block");
     assert!(run.position >= segment.from.0, "written blocks are never written again");
     let mut position = run.position;
-    let (mut pieces, mut loaded) = (&run.pieces[..], VecDeque::new());
+    let (mut chunks, mut loaded) = (&run.chunks[..], VecDeque::new());
     let mut current: Bytes = Bytes::new();
     while position < end {
         // Few buffers are filled ahead of their writes, and the cache gets one at a time.
@@ -250,8 +250,8 @@ async fn write_run(
             while buf.len() < length {
                 if current.is_empty() {
                     if loaded.is_empty() {
-                        copy_from_memory(partition, segment, &mut pieces, &mut buf);
-                        load(partition, segment, &mut pieces, &mut loaded).await?;
+                        copy_from_memory(partition, segment, &mut chunks, &mut buf);
+                        load(partition, segment, &mut chunks, &mut loaded).await?;
                     }
                     let Some(next) = loaded.pop_front() else { break };
                     current = next;
@@ -296,28 +296,28 @@ fn chunk_buffer(partition: &PartitionInner, left_bytes: u64) -> Result<Buf, usiz
     }
 }
 
-/// Copies the next pieces as long as they are intact in memory and fit.
+/// Copies the next chunks as long as they are intact in memory and fit.
 fn copy_from_memory(
     partition: &PartitionInner,
     segment: &SegmentWrite,
-    pieces: &mut &[Piece],
+    chunks: &mut &[Chunk],
     buf: &mut Buf,
 ) {
-    let bytes = |piece: &Piece| match &segment.batches[piece.batch].payload {
-        Payload::Memory { bytes, .. } => Some(&bytes[piece.bytes.clone()]),
+    let bytes = |chunk: &Chunk| match &segment.batches[chunk.batch].payload {
+        Payload::Memory { bytes, .. } => Some(&bytes[chunk.bytes.clone()]),
         Payload::Wal(_) => None,
     };
     while let Some(next) =
-        pieces.first().and_then(bytes).filter(|it| buf.len() + it.len() < buf.capacity())
+        chunks.first().and_then(bytes).filter(|it| buf.len() + it.len() < buf.capacity())
     {
         // Each batch is in another frame, so the processor cannot foresee the next.
-        if let Some(later) = pieces.get(2).and_then(bytes) {
+        if let Some(later) = chunks.get(2).and_then(bytes) {
             rt::prefetch(&later[..later.len().min(PREFETCH_BYTES)]);
         }
-        if intact(partition, &segment.batches[pieces[0].batch]).is_none() {
+        if intact(partition, &segment.batches[chunks[0].batch]).is_none() {
             return;
         }
-        *pieces = &pieces[1..];
+        *chunks = &chunks[1..];
         buf.extend_from_slice(next);
     }
 }
@@ -334,22 +334,22 @@ fn intact<'a>(partition: &PartitionInner, batch: &'a CommittedBatch) -> Option<&
     is_intact.then_some(bytes)
 }
 
-/// Takes the next piece, if there is one. If it has left the cache, the following ones are read from the WAL at the same
+/// Takes the next chunk, if there is one. If it has left the cache, the following ones are read from the WAL at the same
 /// time: with one read after the other, a round that is behind falls further behind until the WAL is full.
 async fn load(
     partition: &PartitionInner,
     segment: &SegmentWrite,
-    pieces: &mut &[Piece],
+    chunks: &mut &[Chunk],
     loaded: &mut VecDeque<Bytes>,
 ) -> Result<(), FlushError> {
-    let read = |it: &'_ Piece| piece(partition, &segment.batches[it.batch], it.bytes.clone());
+    let read = |it: &'_ Chunk| chunk(partition, &segment.batches[it.batch], it.bytes.clone());
     let mut bytes = 0;
-    let is_read_now = |it: &&Piece| {
+    let is_read_now = |it: &&Chunk| {
         bytes += it.bytes.len();
         bytes <= READ_BACK_BYTES && matches!(segment.batches[it.batch].payload, Payload::Wal(_))
     };
-    let count = pieces.iter().take(READ_BACK_BATCHES).take_while(is_read_now).count();
-    match pieces.split_off(..count.max(1)) {
+    let count = chunks.iter().take(READ_BACK_BATCHES).take_while(is_read_now).count();
+    match chunks.split_off(..count.max(1)) {
         None => {}
         Some([one]) => loaded.push_back(read(one).await?),
         Some(several) => {
@@ -364,7 +364,7 @@ async fn load(
 
 /// Reads some bytes of a batch; of a staged batch, only those that share a block with other
 /// batches.
-async fn piece(
+async fn chunk(
     partition: &PartitionInner,
     batch: &CommittedBatch,
     bytes: Range<usize>,

@@ -12,7 +12,7 @@ use crate::partition::PartitionInner;
 use crate::types::{Offset, Position};
 
 /// Each read repeats the batch in which the last one has ended, so it covers several steps. A longer
-/// one would delay requests while its pieces are joined.
+/// one would delay requests while its chunks are joined.
 const STEPS_PER_READ: u64 = 4;
 
 pub(crate) struct VerifiedBytes<'a> {

@@ -270,7 +270,7 @@ impl Contents {
     }
 }
 
-/// Writes a file from its beginning, in large pieces.
+/// Writes a file from its beginning, in large chunks.
 struct Writer<'a> {
     context: &'a LogContext,
     file: File,
@@ -307,12 +307,12 @@ impl Writer<'_> {
         let mut at = bytes.start;
         while at < bytes.end {
             let length = (bytes.end - at).min(WRITE_BYTES as u64) as usize;
-            let piece = from.read(at, length).await?;
-            if piece.len() != length {
+            let chunk = from.read(at, length).await?;
+            if chunk.len() != length {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a segment was cut"));
             }
             self.context.count(|stats| stats.read_disk_bytes += length as u64);
-            self.write(&piece).await?;
+            self.write(&chunk).await?;
             at += length as u64;
         }
         Ok(())

@@ -173,31 +173,31 @@ impl SegmentReader {
             extents = Box::pin(self.rebuild(holes, span, &file)).await?;
         }
         let Some(extents) = extents else { return record.map(|_| false) };
-        // Each piece has its position in the segment, and its range in the file.
-        let mut pieces: Vec<(u64, Range<u64>)> = Vec::new();
+        // Each chunk has its position in the segment, and its range in the file.
+        let mut chunks: Vec<(u64, Range<u64>)> = Vec::new();
         let mut start = span.positions.start;
         for extent in extents {
             let end = start + u64::from(extent.length);
             let (from, to) = (start.max(wanted.start), end.min(wanted.end));
             let in_file = |at| u64::from(extent.position) + (at - start);
-            pieces.extend((from < to).then(|| (from, in_file(from)..in_file(to))));
+            chunks.extend((from < to).then(|| (from, in_file(from)..in_file(to))));
             start = end;
         }
-        let near = pieces.chunk_by(|(_, left), (_, right)| {
+        let near = chunks.chunk_by(|(_, left), (_, right)| {
             (left.end..=left.end + GAP_MAX_BYTES).contains(&right.start)
         });
         let near: Vec<_> = near.collect();
         let reads = near
             .iter()
             .map(|it| self.read_file(&file, None, it[0].1.start..it[it.len() - 1].1.end));
-        for (pieces, bytes) in near.iter().zip(rt::join_all(reads).await) {
+        for (chunks, bytes) in near.iter().zip(rt::join_all(reads).await) {
             let bytes = bytes?;
-            let index = |at| (at - pieces[0].1.start) as usize;
-            for (position, range) in *pieces {
-                let Some(piece) = bytes.get(index(range.start)..index(range.end)) else {
+            let index = |at| (at - chunks[0].1.start) as usize;
+            for (position, range) in *chunks {
+                let Some(chunk) = bytes.get(index(range.start)..index(range.end)) else {
                     return Ok(false);
                 };
-                kept.push((*position, bytes.slice_ref(piece)));
+                kept.push((*position, bytes.slice_ref(chunk)));
             }
         }
         Ok(true)

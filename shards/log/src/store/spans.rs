@@ -1,7 +1,7 @@
 //! Spans: the ranges of a segment whose bytes are in a kept WAL file (FORMAT.md, section 8).
 //!
 //! A span is a hard link to that file. Its name gives the range and a record of the segment's
-//! table, which lists the pieces in the file. Belongs to one shard.
+//! table, which lists the chunks in the file. Belongs to one shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -163,7 +163,7 @@ impl<'a> Pass<'a> {
             if !has_more {
                 return Ok(());
             }
-            self.subjects.steps += RecordStream::PIECE_BYTES / STEP_BYTES;
+            self.subjects.steps += RecordStream::CHUNK_BYTES / STEP_BYTES;
             self.pause().await;
         }
     }

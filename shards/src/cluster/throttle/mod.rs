@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// The bytes of an interval are granted in slices, because producers would wait behind one burst.
 const SLICES: u32 = 16;
 
-/// A replica that was asked for a piece of a snapshot keeps its share for this long.
+/// A replica that was asked for a chunk of a snapshot keeps its share for this long.
 const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The keys of the read budgets. Those of Kafka's followers come after that of its leader.

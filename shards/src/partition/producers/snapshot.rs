@@ -1,22 +1,22 @@
-//! Encodes producer states in pieces, each with the changes since the previous one. Owns the
+//! Encodes producer states in chunks, each with the changes since the previous one. Owns the
 //! format, version 3, little-endian:
 //!
 //! ```text
 //! version u16 = 3 · marks u16 · committed index u64 · forgotten up to u64 · producers u32
 //! per mark, indexes ascending: index u64 · the leader's clock i64
-//! per producer, by the index of its last batch, ascending over all pieces:
+//! per producer, by the index of its last batch, ascending over all chunks:
 //!   id i64 · epoch i16 · batches u8 (0..=5)
 //!   per batch, indexes ascending: first i32 · last i32 · base offset i64 · max timestamp i64 · index u64
 //!   index u64 and timestamp i64 of its last batch or marker · coordinator epoch i32
 //!   first offset of its open transaction i64, or -1
 //! offset below which aborted transactions are forgotten i64 · aborted transactions u32
-//! per aborted transaction, ascending over all pieces:
+//! per aborted transaction, ascending over all chunks:
 //!   index of its marker u64 · producer id i64 · first offset i64 · offset of its marker i64
 //! ```
 //! Version 2 is read too; it lacks the last five lines. Version 4, from format level 13 on, is written while batches are
-//! known to be validated. It ends with their first offset as i64, and that of the last piece counts.
+//! known to be validated. It ends with their first offset as i64, and that of the last chunk counts.
 //! The newest entry of a producer counts; it is forgotten if its last batch is at or below
-//! `forgotten up to` of the last piece. The caller adds a checksum. Decoding trusts nothing
+//! `forgotten up to` of the last chunk. The caller adds a checksum. Decoding trusts nothing
 //! nevertheless: nothing is allocated from a count that exceeds the bytes left.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -39,8 +39,8 @@ const MARK_BYTES: usize = 8 + 8;
 const PRODUCER_BYTES: usize = 8 + 2 + 1 + 8 + 8 + 4 + 8;
 const BATCH_BYTES: usize = 4 + 4 + 8 + 8 + 8;
 
-/// A piece with less room may not have room for a single producer.
-pub(crate) const PIECE_MIN_BYTES: usize = HEAD_BYTES
+/// A chunk with less room may not have room for a single producer.
+pub(crate) const CHUNK_MIN_BYTES: usize = HEAD_BYTES
     + VALIDATION_BYTES
     + TIME_MARKS_MAX * MARK_BYTES
     + PRODUCER_BYTES
@@ -59,11 +59,11 @@ pub enum SnapshotError {
     Malformed(&'static str),
 }
 
-/// One piece of the states, and how far it reaches.
+/// One chunk of the states, and how far it reaches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Changes {
     pub bytes: Vec<u8>,
-    /// Every change by entries up to this one is in this piece or an earlier one.
+    /// Every change by entries up to this one is in this chunk or an earlier one.
     pub up_to: Index,
     /// No later change existed when this was written.
     pub complete: bool,
@@ -76,7 +76,7 @@ pub(super) fn state_bytes(states: &ProducerStates) -> usize {
         + states.aborted.entries.len() * ABORTED_BYTES
 }
 
-/// What every piece has.
+/// What every chunk has.
 fn head_bytes(states: &ProducerStates) -> usize {
     HEAD_BYTES
         + states.marks.len() * MARK_BYTES
@@ -107,7 +107,7 @@ pub(super) fn encode(states: &ProducerStates, after: Index, bytes_max: usize) ->
     Changes { bytes, up_to: last.unwrap_or(states.committed_index), complete: last.is_none() }
 }
 
-/// The encoded producers of a piece with their number, and its aborted transactions.
+/// The encoded producers of a chunk with their number, and its aborted transactions.
 #[derive(Default)]
 struct Changed {
     producers: Vec<u8>,
@@ -171,9 +171,9 @@ fn write_producer(out: &mut Vec<u8>, id: i64, producer: &Committed) {
     out.extend_from_slice(&open_since.unwrap_or(-1).to_le_bytes());
 }
 
-/// The state from the pieces that were read so far.
+/// The state from the chunks that were read so far.
 #[derive(Default)]
-struct Pieces {
+struct Chunks {
     committed_index: Index,
     forgotten: Index,
     marks: VecDeque<TimeMark>,
@@ -184,13 +184,13 @@ struct Pieces {
     last: Index,
 }
 
-pub(super) fn decode<B: AsRef<[u8]>>(pieces: &[B]) -> Result<ProducerStates, SnapshotError> {
-    if pieces.is_empty() {
+pub(super) fn decode<B: AsRef<[u8]>>(chunks: &[B]) -> Result<ProducerStates, SnapshotError> {
+    if chunks.is_empty() {
         return Err(SnapshotError::Malformed("there are none"));
     }
-    let mut read = Pieces::default();
-    for piece in pieces {
-        read.add(Fields::new(piece.as_ref()))?;
+    let mut read = Chunks::default();
+    for chunk in chunks {
+        read.add(Fields::new(chunk.as_ref()))?;
     }
     let mut states = ProducerStates::new(read.committed_index);
     states.forgotten = read.forgotten;
@@ -214,7 +214,7 @@ pub(super) fn decode<B: AsRef<[u8]>>(pieces: &[B]) -> Result<ProducerStates, Sna
     Ok(states)
 }
 
-impl Pieces {
+impl Chunks {
     fn add(&mut self, mut fields: Fields<'_>) -> Result<(), SnapshotError> {
         let version = fields.u16()?;
         if !(WITHOUT_TRANSACTIONS..=WITH_VALIDATION).contains(&version) {

@@ -14,7 +14,7 @@ fn states() -> ProducerStates {
     ProducerStates::new(Index(5))
 }
 
-/// Everything in one piece.
+/// Everything in one chunk.
 fn snapshot(states: &ProducerStates) -> Vec<u8> {
     let Changes { bytes, up_to, complete } = states.changes(Index(0), usize::MAX);
     assert_eq!((up_to, complete), (states.committed_index, true));
@@ -333,11 +333,11 @@ fn the_snapshot_format_is_fixed() {
     assert_eq!(restore(&version_2), Ok(states));
 }
 
-/// A later piece has only what has changed, and no piece is longer than it may be.
+/// A later chunk has only what has changed, and no chunk is longer than it may be.
 #[test]
-fn pieces_make_the_whole() {
+fn chunks_make_the_whole() {
     let mut states = states();
-    let (mut pieces, mut after) = (Vec::new(), Index(0));
+    let (mut chunks, mut after) = (Vec::new(), Index(0));
     for round in 0..6 {
         for producer in 0..40 {
             if (producer + round) % 3 > 0 {
@@ -347,20 +347,20 @@ fn pieces_make_the_whole() {
         }
         look(&mut states, i64::from(round as i32) * DAY_MS / 3).expect("the time");
         loop {
-            let piece = states.changes(after, 1_000);
-            assert!(piece.bytes.len() <= 1_000 && piece.up_to > after);
-            after = piece.up_to;
-            pieces.push(piece.bytes);
-            if piece.complete {
+            let chunk = states.changes(after, 1_000);
+            assert!(chunk.bytes.len() <= 1_000 && chunk.up_to > after);
+            after = chunk.up_to;
+            chunks.push(chunk.bytes);
+            if chunk.complete {
                 break;
             }
         }
-        assert_eq!(ProducerStates::restore(&pieces).as_ref(), Ok(&states), "round {round}");
+        assert_eq!(ProducerStates::restore(&chunks).as_ref(), Ok(&states), "round {round}");
     }
-    assert!(pieces.len() > 12);
+    assert!(chunks.len() > 12);
     let idle = states.changes(after, 1_000);
     assert!(idle.bytes.len() < 200 && idle.complete, "{} bytes", idle.bytes.len());
-    assert!(ProducerStates::restore(&[&pieces[1], &pieces[0]]).is_err(), "out of order");
+    assert!(ProducerStates::restore(&[&chunks[1], &chunks[0]]).is_err(), "out of order");
     assert!(ProducerStates::restore::<Vec<u8>>(&[]).is_err());
 }
 
@@ -427,7 +427,7 @@ enum Entry {
 struct Log {
     entries: Vec<(Index, Entry)>,
     committed: Index,
-    pieces: Vec<Vec<u8>>,
+    chunks: Vec<Vec<u8>>,
     kept_up_to: Index,
 }
 
@@ -469,7 +469,7 @@ proptest! {
         let mut log = Log {
             entries: Vec::new(),
             committed: Index(5),
-            pieces: Vec::new(),
+            chunks: Vec::new(),
             kept_up_to: Index(0),
         };
         for step in steps {
@@ -511,10 +511,10 @@ proptest! {
                     log.entries.retain(|entry| entry.0 < from);
                 }
                 Step::Restart => {
-                    let piece = states.changes(log.kept_up_to, usize::MAX);
-                    log.pieces.push(piece.bytes);
-                    log.kept_up_to = piece.up_to;
-                    states = ProducerStates::restore(&log.pieces).unwrap();
+                    let chunk = states.changes(log.kept_up_to, usize::MAX);
+                    log.chunks.push(chunk.bytes);
+                    log.kept_up_to = chunk.up_to;
+                    states = ProducerStates::restore(&log.chunks).unwrap();
                     log.commit(&mut states, Index(0), log.committed);
                 }
             }

@@ -113,7 +113,7 @@ pub(crate) struct Wanted {
 
 /// Consecutive records of a batch, or offsets that a read has shown to have nothing to deliver.
 #[derive(Debug, Clone)]
-pub(crate) struct Piece {
+pub(crate) struct Chunk {
     pub offsets: Range<i64>,
     pub is_gap: bool,
 }
@@ -259,27 +259,27 @@ impl Window {
         self.letters.len()
     }
 
-    /// Event: a read from [`Window::next_offset`] has returned these consecutive pieces. With
+    /// Event: a read from [`Window::next_offset`] has returned these consecutive chunks. With
     /// `isolated`, only records with that delivery count are acquired.
     pub(crate) fn acquire(
         &mut self,
-        pieces: &[Piece],
+        chunks: &[Chunk],
         (holder, until): (&Holder, Instant),
         (wanted, isolated): (Wanted, Option<u8>),
         rules: Rules,
     ) -> Vec<AcquiredRecords> {
         let lock = Rc::new(Lock { holder: holder.clone(), until });
         let mut taking = Taking { lock, wanted, rules, isolated, left: 0, acquired: Vec::new() };
-        for piece in pieces {
+        for chunk in chunks {
             // The window may have moved during the read.
-            let offsets = piece.offsets.start.max(self.start)..piece.offsets.end;
-            if offsets.start > self.end() || taking.wanted.records <= 0 && !piece.is_gap {
+            let offsets = chunk.offsets.start.max(self.start)..chunk.offsets.end;
+            if offsets.start > self.end() || taking.wanted.records <= 0 && !chunk.is_gap {
                 break;
             }
-            match piece.is_gap {
+            match chunk.is_gap {
                 _ if offsets.is_empty() => {}
                 true => drop(self.skip(offsets)),
-                false if self.take_batch(offsets, piece, &mut taking) => {}
+                false if self.take_batch(offsets, chunk, &mut taking) => {}
                 false => break,
             }
         }
@@ -288,7 +288,7 @@ impl Window {
     }
 
     /// Returns whether the next batch may follow.
-    fn take_batch(&mut self, offsets: Range<i64>, batch: &Piece, taking: &mut Taking) -> bool {
+    fn take_batch(&mut self, offsets: Range<i64>, batch: &Chunk, taking: &mut Taking) -> bool {
         let mut from = offsets.start;
         while from < offsets.end {
             let Some((count, run)) =

@@ -38,7 +38,7 @@ use wal::{Index, Owner, Term};
 
 use crate::shard::audit::Entries;
 pub use snapshots::DIRECTORY;
-pub(crate) use snapshots::{file_name, index_of, load, MetaArchive, Stored, PIECE};
+pub(crate) use snapshots::{file_name, index_of, load, MetaArchive, Stored, SNAPSHOT_CHUNK};
 use snapshots::{Arrived, Current, Taken};
 
 /// The kind of control entry that carries a command.

@@ -6,7 +6,7 @@
 //! because the node may have stopped before it created the others.
 //!
 //! Nothing of another node's state is used before the checkpoint that names it is durable. A snapshot
-//! comes in pieces. If the connection is lost, the next attempt continues where this one has ended.
+//! comes in chunks. If the connection is lost, the next attempt continues where this one has ended.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,11 +27,11 @@ use crate::shard::{Broker, META_SHARD};
 /// Where the snapshot files are, below the data directory.
 pub const DIRECTORY: &str = "meta";
 /// The bytes from a position on, of the snapshot that the checkpoint at an index names.
-pub(crate) const PIECE: Rpc<(Index, u64), Bytes> = Rpc::binary(RpcId::SnapshotChunk);
+pub(crate) const SNAPSHOT_CHUNK: Rpc<(Index, u64), Bytes> = Rpc::binary(RpcId::SnapshotChunk);
 /// The longest response to it.
-const PIECE_MAX_BYTES: usize = 256 << 10;
-/// The time for one piece. If it is not enough, a leader offers its snapshot again.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
+const CHUNK_MAX_BYTES: usize = 256 << 10;
+/// The time for one chunk. If it is not enough, a leader offers its snapshot again.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The snapshot that the group's checkpoint names.
 pub(super) struct Current {
@@ -52,7 +52,7 @@ pub(super) struct TakenSnapshot {
     own: String,
 }
 
-/// The first pieces of a snapshot that another node has offered.
+/// The first chunks of a snapshot that another node has offered.
 #[derive(Default)]
 pub(super) struct Arrived {
     index: Index,
@@ -72,18 +72,18 @@ impl Arrived {
         self.bytes.freeze()
     }
 
-    /// Asks for the missing pieces. After an error, a later call continues.
+    /// Asks for the missing chunks. After an error, a later call continues.
     async fn complete(
         &mut self,
         length: u64,
-        piece_at: impl AsyncFn(u64) -> Result<Bytes, String>,
+        chunk_at: impl AsyncFn(u64) -> Result<Bytes, String>,
     ) -> Result<(), String> {
         while (self.bytes.len() as u64) < length {
-            let piece = piece_at(self.bytes.len() as u64).await?;
-            if piece.is_empty() {
+            let chunk = chunk_at(self.bytes.len() as u64).await?;
+            if chunk.is_empty() {
                 return Err(format!("it ends after {} bytes", self.bytes.len()));
             }
-            self.bytes.extend_from_slice(&piece);
+            self.bytes.extend_from_slice(&chunk);
         }
         Ok(())
     }
@@ -208,16 +208,16 @@ impl Controller {
         Ok(())
     }
 
-    /// The response to [`PIECE`]; none if this node has newer snapshots by now. The last but one is kept
+    /// The response to [`SNAPSHOT_CHUNK`]; none if this node has newer snapshots by now. The last but one is kept
     /// for those who have begun to fetch it.
-    pub(crate) fn snapshot_piece(&self, index: Index, position: u64) -> Option<Bytes> {
+    pub(crate) fn snapshot_chunk(&self, index: Index, position: u64) -> Option<Bytes> {
         let inner = self.inner.borrow();
         let current = (inner.current_snapshot.index, &inner.current_snapshot.bytes);
         let (before, older) = &inner.previous_snapshot;
         let known = [current, (*before, older)];
         let (_, bytes) = known.into_iter().find(|(known, _)| *known == index)?;
         let position = usize::try_from(position).ok().filter(|from| *from <= bytes.len())?;
-        let end = bytes.len().min(position + PIECE_MAX_BYTES);
+        let end = bytes.len().min(position + CHUNK_MAX_BYTES);
         Some(bytes.slice(position..end))
     }
 
@@ -343,7 +343,7 @@ async fn fetch(broker: &Broker, offer: &Offer, arrived: &mut Arrived) -> Result<
     fetch_from(broker, node, (offer.index, length), arrived).await
 }
 
-/// Fetches the missing pieces of a node's snapshot at this index, which has this length.
+/// Fetches the missing chunks of a node's snapshot at this index, which has this length.
 pub(super) async fn fetch_from(
     broker: &Broker,
     node: NodeId,
@@ -351,12 +351,13 @@ pub(super) async fn fetch_from(
     arrived: &mut Arrived,
 ) -> Result<(), String> {
     let network = broker.nodes().network().ok_or("this node has no peers")?;
-    let piece_at = async |position| {
+    let chunk_at = async |position| {
         let place = Place::Shard(META_SHARD);
-        let piece = PIECE.send(network, node, place, &(index, position), PIECE_TIMEOUT).await;
-        piece.map_err(|error| error.to_string())
+        let chunk =
+            SNAPSHOT_CHUNK.send(network, node, place, &(index, position), CHUNK_TIMEOUT).await;
+        chunk.map_err(|error| error.to_string())
     };
-    let done = arrived.complete(length, piece_at).await;
+    let done = arrived.complete(length, chunk_at).await;
     done.map_err(|error| format!("the snapshot of node {node}: {error}"))
 }
 
@@ -369,18 +370,18 @@ mod tests {
     #[test]
     fn a_snapshot_continues_after_a_lost_connection() {
         rt::sim::run(1, |_| async {
-            let whole = Bytes::from_static(b"a snapshot in pieces");
+            let whole = Bytes::from_static(b"a snapshot in chunks");
             let asked = RefCell::new(Vec::new());
             let lost_at = |lost: u64| {
                 let (whole, asked) = (&whole, &asked);
                 async move |position: u64| {
                     asked.borrow_mut().push(position);
                     let from = position as usize;
-                    let piece = whole.slice(from..whole.len().min(from + 8));
+                    let chunk = whole.slice(from..whole.len().min(from + 8));
                     if position == lost {
                         Err("lost".to_owned())
                     } else {
-                        Ok(piece)
+                        Ok(chunk)
                     }
                 }
             };
@@ -406,7 +407,7 @@ mod tests {
 
     #[test]
     fn the_rpc_keeps_its_bytes() {
-        PIECE.request.assert_bytes(&(Index(7), 256), "0700000000000000 0001000000000000");
-        PIECE.response.assert_bytes(&Bytes::from_static(b"ab"), "6162");
+        SNAPSHOT_CHUNK.request.assert_bytes(&(Index(7), 256), "0700000000000000 0001000000000000");
+        SNAPSHOT_CHUNK.response.assert_bytes(&Bytes::from_static(b"ab"), "6162");
     }
 }

@@ -22,15 +22,15 @@ use crate::shard::Broker;
 pub(crate) const PRODUCERS: Rpc<(Owner, Index), Changes> = Rpc::binary(RpcId::ProducerStates);
 /// What `PartitionLog::read_old` returns. A replica that has compacted since, or cannot read them, rejects it.
 pub(crate) const BATCHES: Rpc<BatchesRequest, Bytes> = Rpc::binary(RpcId::CompactedBatches);
-/// The longest piece of the states in a response.
-const PIECE_MAX_BYTES: usize = 1 << 20;
-/// For a piece of the usual size.
+/// The longest chunk of the states in a response.
+const CHUNK_MAX_BYTES: usize = 1 << 20;
+/// For a chunk of the usual size.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A call waits for a throttle at most so often and so long.
 const THROTTLED_PAUSES: u32 = 10;
 const THROTTLED_PAUSE: Duration = Duration::from_millis(10);
-/// Each piece reads at least one whole batch, so shorter ones would repeat more of that.
-const THROTTLED_PIECE_MIN_BYTES: u64 = 32 << 10;
+/// Each chunk reads at least one whole batch, so shorter ones would repeat more of that.
+const THROTTLED_CHUNK_MIN_BYTES: u64 = 32 << 10;
 
 pub(crate) struct BatchesRequest {
     of: Owner,
@@ -48,7 +48,7 @@ pub(super) struct OtherReplicas {
     metadata: Rc<MetadataCache>,
     shards: u64,
     disk_reserve_bytes: u64,
-    /// Longer pieces get more time, so that a slow link is enough for them too.
+    /// Longer chunks get more time, so that a slow link is enough for them too.
     timeout: Duration,
 }
 
@@ -59,7 +59,7 @@ impl OtherReplicas {
             metadata: broker.metadata().clone(),
             shards: broker.shard().count().into(),
             disk_reserve_bytes: broker.options().disk_reserve_bytes,
-            timeout: TIMEOUT * broker.timings().piece_bytes.div_ceil(log::PIECE_BYTES) as u32,
+            timeout: TIMEOUT * broker.timings().chunk_bytes.div_ceil(log::CHUNK_BYTES) as u32,
         }
     }
 
@@ -125,7 +125,7 @@ fn running(broker: &Broker, of: Owner) -> Option<PartitionRef> {
 
 /// Responds to another node.
 pub(crate) fn read_producers(broker: &Broker, of: Owner, after: Index) -> Option<Changes> {
-    Some(running(broker, of)?.borrow().producers().changes(after, PIECE_MAX_BYTES))
+    Some(running(broker, of)?.borrow().producers().changes(after, CHUNK_MAX_BYTES))
 }
 
 /// Responds to another node.
@@ -137,24 +137,24 @@ pub(crate) async fn read_batches(broker: &Broker, request: BatchesRequest) -> Op
     let group = log.identity().owner.group;
     partition.borrow_mut().snapshot_asked_at = Some(broker.shard().now());
     let allowed = allowed_bytes(broker, group).await;
-    let read = log.read_old(swaps, from, skip, allowed.min(broker.timings().piece_bytes)).await;
-    let mut piece = read.unwrap_or_else(|error| {
+    let read = log.read_old(swaps, from, skip, allowed.min(broker.timings().chunk_bytes)).await;
+    let mut chunk = read.unwrap_or_else(|error| {
         partition.borrow_mut().note_unreadable(&error);
         let_another_send(broker, &partition);
         None
     })?;
-    piece.truncate(usize::try_from(allowed).unwrap_or(usize::MAX));
-    broker.groups().charge_read_budgets(group, piece.len() as u64);
-    Some(piece)
+    chunk.truncate(usize::try_from(allowed).unwrap_or(usize::MAX));
+    broker.groups().charge_read_budgets(group, chunk.len() as u64);
+    Some(chunk)
 }
 
-/// How long a piece the throttles allow. Waiting for them would hold one of the few calls that urgent
+/// How long a chunk the throttles allow. Waiting for them would hold one of the few calls that urgent
 /// copies need too. So a follower soon gets a single byte, since none would mean the end, and asks again.
 async fn allowed_bytes(broker: &Broker, group: GroupId) -> u64 {
     for _ in 0..THROTTLED_PAUSES {
         match broker.groups().read_budget(group) {
             0 => broker.shard().sleep(THROTTLED_PAUSE).await,
-            bytes => return bytes.max(THROTTLED_PIECE_MIN_BYTES),
+            bytes => return bytes.max(THROTTLED_CHUNK_MIN_BYTES),
         }
     }
     1

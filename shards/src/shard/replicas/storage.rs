@@ -28,7 +28,7 @@ use wal::{GroupId, Index, Location, Owner, Pressure, Wal};
 use super::keeping::Keeper;
 use crate::config::Options;
 use crate::partition::log_archive::changes;
-use crate::partition::producers::PIECE_MIN_BYTES;
+use crate::partition::producers::CHUNK_MIN_BYTES;
 use crate::partition::PartitionRef;
 use crate::shard::disk_failure;
 use crate::shard::pools::Pools;
@@ -46,7 +46,7 @@ const DIRTY_MAX_BYTES: u64 = 64 << 20;
 // A checkpoint is never too long for a log, however small its files are, ...
 const _: () = assert!(raft::HEAD_MAX_BYTES + CHECKPOINT_MAX_BYTES <= wal::BODY_ALWAYS_TAKEN_BYTES);
 // ... and has room for at least one producer.
-const _: () = assert!(PIECE_MIN_BYTES <= PRODUCERS_INLINE_BYTES);
+const _: () = assert!(CHUNK_MIN_BYTES <= PRODUCERS_INLINE_BYTES);
 
 /// The partitions of a shard by group, shared by placement and checkpoints.
 pub type Partitions = Rc<RefCell<BTreeMap<GroupId, PartitionRef>>>;

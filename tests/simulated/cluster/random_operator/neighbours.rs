@@ -116,7 +116,7 @@ impl Neighbourhood {
 
     /// Each request takes ten seconds to arrive, and together they are twice the request memory.
     fn add_slow_lines(&self) {
-        const PIECES: usize = 20;
+        const CHUNKS: usize = 20;
         let count = (2 * self.request_memory_bytes / BATCH_BYTES) as u32;
         self.add_client(async move |client| {
             let request = produce_request(OUTPUT, 0, batch(&client, BATCH_BYTES));
@@ -124,8 +124,8 @@ impl Neighbourhood {
             let producer = async |number| {
                 client.shard.sleep(5 * SECOND * number / count).await;
                 let Ok(mut connection) = client.connect(1).await else { return };
-                for piece in frame.chunks(BATCH_BYTES / PIECES).cycle() {
-                    let _ = connection.send_bytes(frame.slice_ref(piece)).await;
+                for chunk in frame.chunks(BATCH_BYTES / CHUNKS).cycle() {
+                    let _ = connection.send_bytes(frame.slice_ref(chunk)).await;
                     client.shard.sleep(SECOND / 2).await;
                 }
             };
@@ -225,7 +225,7 @@ async fn produce(
     }
 }
 
-/// Reads the response in pieces of 4 KiB.
+/// Reads the response in chunks of 4 KiB.
 async fn sip<R: Request>(client: &ClusterClient, request: &R, version: i16, pause: Duration) {
     let Ok(mut connection) = client.connect(1).await else { return };
     let _ = connection.send(request, version).await;

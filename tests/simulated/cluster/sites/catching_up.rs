@@ -135,7 +135,7 @@ fn the_limit_does_not_hold_for_a_follower_that_a_new_leader_needs() {
 
 #[test]
 #[ignore = "long: tests/simulate.sh --long runs it"]
-fn compacted_batches_are_copied_in_large_pieces() {
+fn compacted_batches_are_copied_in_large_chunks() {
     const BATCHES: usize = 80;
     const COMPACTED: [(&str, &str); 3] = [
         ("cleanup.policy", "compact"),
@@ -153,7 +153,7 @@ fn compacted_batches_are_copied_in_large_pieces() {
     };
     let far = Plan::new(FAR_MS);
     let (without, with) =
-        (time(far.clone().without(|it| it.piece_bytes = near().piece_bytes)), time(far));
+        (time(far.clone().without(|it| it.chunk_bytes = near().chunk_bytes)), time(far));
     println!("20 MB: {with:?}, and without the timing {without:?}");
     assert!(with + seconds(2) < without);
 }

@@ -15,7 +15,7 @@ const ROUNDS_MAX: usize = 16;
 pub enum Assignor {
     /// Balances the members, and moves few partitions.
     Uniform,
-    /// Cuts each topic into contiguous pieces, so that equal topics line up for joins.
+    /// Cuts each topic into contiguous ranges, so that equal topics line up for joins.
     Range,
 }
 

@@ -14,7 +14,7 @@ const EXACT: usize = TIMERS_MAX / 4;
 /// Sorts them by delivery count and offset. Where they overlap, the latest time holds.
 pub(super) fn disjoint(mut timers: Vec<Timer>) -> Vec<Timer> {
     timers.sort_by_key(|it| (it.delivery_count, it.offsets.start));
-    let mut pieces = Vec::new();
+    let mut parts = Vec::new();
     for same in timers.chunk_by(|a, b| a.delivery_count == b.delivery_count) {
         let (mut rest, mut begun, mut from) = (same.iter().peekable(), BinaryHeap::new(), 0);
         loop {
@@ -27,12 +27,12 @@ pub(super) fn disjoint(mut timers: Vec<Timer>) -> Vec<Timer> {
             let ends = [begun.peek().map(|it| it.1), rest.peek().map(|it| it.offsets.start)];
             let Some(to) = ends.into_iter().flatten().min() else { break };
             let (delivery_count, offsets) = (same[0].delivery_count, from..to);
-            pieces.extend(begun.peek().map(|it| Timer { delivery_count, offsets, since_ms: it.0 }));
+            parts.extend(begun.peek().map(|it| Timer { delivery_count, offsets, since_ms: it.0 }));
             from = to;
         }
     }
-    join(&mut pieces, |a, b| a.offsets.end == b.offsets.start && a.since_ms == b.since_ms);
-    pieces
+    join(&mut parts, |a, b| a.offsets.end == b.offsets.start && a.since_ms == b.since_ms);
+    parts
 }
 
 /// Joins neighbours whose times lie in the same interval, which doubles until few enough are left.

@@ -80,12 +80,12 @@ fn a_transaction_whose_first_batch_is_truncated_has_never_begun() {
     assert_eq!((states.first_open_offset(), aborted(&states)), (Some(10), vec![]));
 }
 
-/// A snapshot is written in pieces while the log grows. A transaction may begin in one piece and end in
+/// A snapshot is written in chunks while the log grows. A transaction may begin in one chunk and end in
 /// a later one.
 #[test]
-fn pieces_keep_open_and_aborted_transactions() {
+fn chunks_keep_open_and_aborted_transactions() {
     let mut states = states();
-    let (mut pieces, mut after) = (Vec::new(), Index(0));
+    let (mut chunks, mut after) = (Vec::new(), Index(0));
     for round in 0..9 {
         for producer_id in 0..30 {
             let kinds = [Kind::Transactional, ABORT, Kind::Transactional, COMMIT];
@@ -97,18 +97,18 @@ fn pieces_keep_open_and_aborted_transactions() {
             states.forget_aborted(80);
         }
         loop {
-            let piece = states.changes(after, PIECE_MIN_BYTES);
-            assert!(piece.bytes.len() <= PIECE_MIN_BYTES && piece.up_to > after);
-            after = piece.up_to;
-            pieces.push(piece.bytes);
-            if piece.complete || round < 8 {
+            let chunk = states.changes(after, CHUNK_MIN_BYTES);
+            assert!(chunk.bytes.len() <= CHUNK_MIN_BYTES && chunk.up_to > after);
+            after = chunk.up_to;
+            chunks.push(chunk.bytes);
+            if chunk.complete || round < 8 {
                 break;
             }
         }
     }
     states.truncated(states.committed_index.next());
-    assert!(pieces.len() > 12 && states.open.len() > 10 && aborted(&states).len() > 30);
-    let mut restored = ProducerStates::restore(&pieces).unwrap();
+    assert!(chunks.len() > 12 && states.open.len() > 10 && aborted(&states).len() > 30);
+    let mut restored = ProducerStates::restore(&chunks).unwrap();
     assert_eq!(restored, states);
     assert_eq!(restore(&snapshot(&states)).as_ref(), Ok(&states));
     let open = states.active().find(|producer| producer.txn_start_offset >= 0).unwrap();
