@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// The number of allowances.
+/// The number of state limits.
 pub(crate) const LIMITS: usize = 6;
 /// A producer is looked up a moment after it was noted. With fewer, a flood could displace it meanwhile.
 const PRODUCERS_MAX: usize = 8192;

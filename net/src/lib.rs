@@ -5,7 +5,6 @@
 //! groups or topics: it passes a decoded [`Request`] to the [`Service`] of its shard. Everything
 //! runs on the shard that owns the connection.
 
-pub mod allowances;
 pub mod api_versions;
 pub mod audit;
 pub mod batch;
@@ -35,6 +34,7 @@ mod responses;
 pub mod retry_order;
 pub mod schema;
 pub mod service;
+pub mod state_limits;
 pub mod stats;
 pub mod text;
 mod unsent;

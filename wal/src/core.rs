@@ -151,7 +151,7 @@ pub(crate) struct State {
     /// above cannot replace those.
     pub compact_up_to: FileSequence,
     /// The minimum size of the log for its live records (`recycle.rs`).
-    pub allowance_bytes: u64,
+    pub budget_min_bytes: u64,
     /// The disk was full when a file had to be created, so only existing files count.
     pub disk_full: bool,
     pub stats: WalStats,
@@ -484,7 +484,7 @@ impl State {
 
     /// The maximum size of all files: the budget, or more if live records leave no room in it.
     pub(crate) fn budget_bytes(&self, options: &WalOptions) -> u64 {
-        options.budget_bytes.max(self.allowance_bytes)
+        options.budget_bytes.max(self.budget_min_bytes)
     }
 
     /// The number of whole files that could still be begun.

@@ -417,7 +417,7 @@ fn build(
         refusing: false,
         held_back: Default::default(),
         compact_up_to: FileSequence(0),
-        allowance_bytes: 0,
+        budget_min_bytes: 0,
         disk_full: false,
         stats: WalStats::default(),
         histograms: WalHistograms::default(),

@@ -103,8 +103,9 @@ pub(crate) fn go_on_with_what_lives(core: &Core) {
         return;
     }
     state.compact_up_to = state.gather.file();
-    let (before, needed) = (state.budget_bytes(&core.options), allowance(&state, &core.options));
-    state.allowance_bytes = needed;
+    let (before, needed) =
+        (state.budget_bytes(&core.options), needed_budget_bytes(&state, &core.options));
+    state.budget_min_bytes = needed;
     drop(state);
     if needed > before {
         tracing::warn!(
@@ -120,7 +121,7 @@ pub(crate) fn go_on_with_what_lives(core: &Core) {
 }
 
 /// The maximum size of a log in which all files were recycled, plus room for data.
-fn allowance(state: &State, options: &WalOptions) -> u64 {
+fn needed_budget_bytes(state: &State, options: &WalOptions) -> u64 {
     let lives: u64 = state.index.live_by_file().map(|live| relocation_bytes(live, options)).sum();
     2 * lives + (RESERVED_FILES + 1) * options.file_bytes
 }
@@ -322,7 +323,8 @@ async fn retire(core: &Rc<Core>, sequence: FileSequence) -> Result<(), WalError>
         let file = state.files[&sequence].clone();
         state.remove_file(sequence);
         state.stats.recycled_files += 1;
-        state.allowance_bytes = state.allowance_bytes.min(allowance(&state, &core.options));
+        state.budget_min_bytes =
+            state.budget_min_bytes.min(needed_budget_bytes(&state, &core.options));
         let fate = fate(core, &state, &file);
         (file.name, fate, file.replacement.map(|name| (name, fits_spare(&state, &core.options))))
     };

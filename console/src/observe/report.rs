@@ -86,9 +86,9 @@ impl NodeRequest for AboutNode {
             console.shard().timeout(Self::TIMEOUT / 3, broker.directories().least_space()).await;
         let space = space.ok().and_then(|space| space.ok());
         let transactions = if self.with_transactions { transactions(broker).await } else { None };
-        let allowances = broker.allowances().all().into_iter();
-        let of_ids = broker.allowances().transactions.setting();
-        let near = allowances.filter(|it| {
+        let state_limits = broker.state_limits().all().into_iter();
+        let of_ids = broker.state_limits().transactions.setting();
+        let near = state_limits.filter(|it| {
             let share = if it.setting() == of_ids { NEAR_FOR_IDS } else { NEAR };
             it.used() as f64 > share * it.max() as f64
         });

@@ -13,8 +13,8 @@ use metadata::sizes::Sizes;
 use metadata::{
     Command, Image, NodeId, Outcome, SubmitError, TopicId, BALANCING_LEVEL, HEALING_LEVEL,
 };
-use net::allowances::{Allowances, Claimant, Share};
 use net::audit::Origin;
+use net::state_limits::{Claimant, Share, StateLimits};
 use net::ConnectionContext;
 use wal::GroupId;
 
@@ -215,20 +215,20 @@ impl Admin for Broker {
     }
 }
 
-/// Counts what a command adds until the image has it. Only these reservations are shares of the two allowances.
+/// Counts what a command adds until the image has it. Only these reservations are shares of the two state limits.
 fn reserve(broker: &Broker, added: &Sizes) -> Result<Vec<Share>, SubmitError> {
     if added.bytes == 0 {
         return Ok(Vec::new());
     }
-    let (Allowances { metadata, partitions, .. }, sizes) =
-        (broker.allowances(), broker.metadata().sizes());
+    let (StateLimits { metadata, partitions, .. }, sizes) =
+        (broker.state_limits(), broker.metadata().sizes());
     let after = |(node, more): (&NodeId, &usize)| more + sizes.replicas.get(node).unwrap_or(&0);
     let fullest = added.replicas.iter().map(after).max().unwrap_or(0);
-    for (allowance, wanted) in [(partitions, fullest), (metadata, sizes.bytes + added.bytes)] {
-        if !allowance.admits(wanted, Claimant::New) {
+    for (state_limit, wanted) in [(partitions, fullest), (metadata, sizes.bytes + added.bytes)] {
+        if !state_limit.admits(wanted, Claimant::New) {
             return Err(SubmitError::OverLimit {
-                setting: allowance.setting(),
-                max: allowance.max(),
+                setting: state_limit.setting(),
+                max: state_limit.max(),
             });
         }
     }
@@ -264,7 +264,7 @@ impl Groups for Broker {
     }
 
     fn holder(&self, context: &ConnectionContext) -> Option<net::holders::Holder> {
-        context.holder(self.allowances().groups.holders()).cloned()
+        context.holder(self.state_limits().groups.holders()).cloned()
     }
 
     async fn await_election(&self, partition: GroupId) {

@@ -40,7 +40,7 @@ pub(super) fn reserve(
 
 fn estimate(broker: &Broker, request: &Request) -> usize {
     use RequestKind as Q;
-    let kept = broker.allowances();
+    let kept = broker.state_limits();
     let groups = || kept.groups.used() as usize;
     let metadata = || broker.metadata().sizes().bytes;
     // Without a list, a request asks for all offsets.

@@ -1,6 +1,6 @@
-//! How much clients can make a node keep. `net::allowances` does the counting.
+//! How much clients can make a node keep. `net::state_limits` does the counting.
 
-use net::allowances::Allowances;
+use net::state_limits::StateLimits;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeptLimits {
@@ -22,12 +22,12 @@ impl KeptLimits {
         aborted: u64::MAX,
     };
 
-    pub(crate) fn apply_to(&self, allowances: &Allowances) {
-        allowances.partitions.set_max(self.partitions);
-        allowances.metadata.set_max(self.metadata_bytes);
-        allowances.groups.set_max(self.groups_bytes);
-        allowances.transactions.set_max(self.transactions_bytes);
-        allowances.producers.set_max(self.producers);
-        allowances.aborted.set_max(self.aborted);
+    pub(crate) fn apply_to(&self, state_limits: &StateLimits) {
+        state_limits.partitions.set_max(self.partitions);
+        state_limits.metadata.set_max(self.metadata_bytes);
+        state_limits.groups.set_max(self.groups_bytes);
+        state_limits.transactions.set_max(self.transactions_bytes);
+        state_limits.producers.set_max(self.producers);
+        state_limits.aborted.set_max(self.aborted);
     }
 }

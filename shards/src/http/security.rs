@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::access::GROUP_PREFIX;
 use metadata::policy::{PolicyStep, Strictness, GROUPS_OF_USER_MAX};
 use metadata::{sizes, Command, Image, SubmitError, POLICY_LEVEL};
-use net::allowances::Claimant;
 use net::audit::Origin;
+use net::state_limits::Claimant;
 use net::{HttpRequest, HttpResponse};
 use serde::{Deserialize, Serialize};
 
@@ -111,13 +111,14 @@ pub(super) async fn change_groups(broker: &Broker, request: &HttpRequest) -> Htt
     if asked.all("user").count() != 1 || !added.iter().chain([&user]).all(|it| is_legal_name(it)) {
         return Err(mistake(format!("name one `user`; {NAME_RULE}")));
     }
-    let (allowance, more) =
-        (&broker.allowances().metadata, sizes::of_membership(&user, added.iter()));
-    if !added.is_empty() && !allowance.admits(broker.metadata().sizes().bytes + more, Claimant::New)
+    let (state_limit, more) =
+        (&broker.state_limits().metadata, sizes::of_membership(&user, added.iter()));
+    if !added.is_empty()
+        && !state_limit.admits(broker.metadata().sizes().bytes + more, Claimant::New)
     {
         return Err(refusal(SubmitError::OverLimit {
-            setting: allowance.setting(),
-            max: allowance.max(),
+            setting: state_limit.setting(),
+            max: state_limit.max(),
         }));
     }
     let kept = Vec::from_iter(added.iter().filter(|it| !removed.contains(it)).cloned());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net::allowances::Allowance;
+use net::state_limits::StateLimit;
 use serde::{Deserialize, Serialize};
 
 use crate::shard::rpc::{silence, Rpc, RpcId};
@@ -46,21 +46,22 @@ pub(crate) async fn of_cluster(broker: &Broker) -> Holdings {
 }
 
 pub(super) fn of_node(broker: &Broker) -> Vec<Limit> {
-    let allowances = broker.allowances();
-    let holders = allowances.groups.holders().all();
-    let limit = |allowance: &Allowance| {
-        let mut held = Vec::from_iter(holders.iter().map(|it| (allowance.held_by(it), it.user())));
+    let state_limits = broker.state_limits();
+    let holders = state_limits.groups.holders().all();
+    let limit = |state_limit: &StateLimit| {
+        let mut held =
+            Vec::from_iter(holders.iter().map(|it| (state_limit.held_by(it), it.user())));
         held.sort_by_key(|(amount, _)| std::cmp::Reverse(*amount));
         let most = held.into_iter().take(USERS_MAX).filter(|(amount, _)| *amount > 0);
         Limit {
             node_id: broker.node_id().0,
-            setting: allowance.setting().to_owned(),
-            max: allowance.max(),
-            used: allowance.used(),
+            setting: state_limit.setting().to_owned(),
+            max: state_limit.max(),
+            used: state_limit.used(),
             users: most
                 .map(|(amount, user)| Holding { user: format!("{user:.100}"), amount })
                 .collect(),
         }
     };
-    [&allowances.groups, &allowances.producers, &allowances.aborted].map(limit).into()
+    [&state_limits.groups, &state_limits.producers, &state_limits.aborted].map(limit).into()
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use coordinators::transactions::Expired;
-use net::allowances::Allowance;
+use net::state_limits::StateLimit;
 use rt::{IoBackend, ProcessUsage, Space};
 
 use crate::cluster::membership::racks;
@@ -46,7 +46,7 @@ pub(crate) struct Node {
     usage: Option<ProcessUsage>,
     issuer_keys: Option<usize>,
     /// With how much of each is used.
-    allowances: Vec<(Allowance, u64)>,
+    state_limits: Vec<(StateLimit, u64)>,
     expired_ids: Expired,
 }
 
@@ -58,7 +58,7 @@ impl Node {
         Node {
             members,
             issuer_keys: security.issuer_keys(),
-            allowances: allowances(broker),
+            state_limits: state_limits(broker),
             expired_ids: broker.transactions().expired(),
             reachable,
             voters: voters.into_iter().map(|node| broker.nodes().is_alive(node)).collect(),
@@ -141,8 +141,8 @@ impl Node {
     }
 
     fn add_limits_to(&self, samples: &mut Samples) {
-        for (allowance, used) in &self.allowances {
-            let labels = &Labels::of(&[("limit", allowance.setting())]);
+        for (state_limit, used) in &self.state_limits {
+            let labels = &Labels::of(&[("limit", state_limit.setting())]);
             let help = "Usage of a limit on broker state, in the unit of the setting in the limit \
                         label.";
             samples.gauge("chronik_kept", help, labels, *used as f64);
@@ -150,10 +150,10 @@ impl Node {
                 "chronik_kept_max",
                 "Configured limit on broker state: the value of the setting in the limit label.",
                 labels,
-                allowance.max() as f64,
+                state_limit.max() as f64,
             );
             let help = "Client operations rejected by a limit on broker state, by setting.";
-            samples.counter("chronik_kept_refusals_total", help, labels, allowance.refusals());
+            samples.counter("chronik_kept_refusals_total", help, labels, state_limit.refusals());
         }
         let (none, Expired { early, young }) = (&Labels::none(), self.expired_ids);
         let help = "Idle transactional ids that expired early because of transactions_max_bytes.";
@@ -163,16 +163,16 @@ impl Node {
     }
 }
 
-fn allowances(broker: &Broker) -> Vec<(Allowance, u64)> {
-    let (all, sizes) = (broker.allowances(), broker.metadata().sizes());
-    let used = |allowance: &Allowance| match allowance.setting() {
+fn state_limits(broker: &Broker) -> Vec<(StateLimit, u64)> {
+    let (all, sizes) = (broker.state_limits(), broker.metadata().sizes());
+    let used = |state_limit: &StateLimit| match state_limit.setting() {
         it if it == all.metadata.setting() => sizes.bytes as u64,
         it if it == all.partitions.setting() => {
             *sizes.replicas.get(&broker.node_id()).unwrap_or(&0) as u64
         }
-        _ => allowance.used(),
+        _ => state_limit.used(),
     };
-    all.all().map(|allowance| (allowance.clone(), used(allowance))).into()
+    all.all().map(|state_limit| (state_limit.clone(), used(state_limit))).into()
 }
 
 fn text_log(samples: &mut Samples) {

@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use net::allowances::Allowance;
+use net::state_limits::StateLimit;
 use rt::{Instant, Mutation};
 use wal::{Index, Term};
 
@@ -31,7 +31,7 @@ pub(super) const GRACE: Duration = Duration::from_secs(600);
 const FINISHED_MS: i64 = 10_000;
 
 /// Whether 95% of `producers_max` are used, although idle producers expire sooner from 90% on.
-pub(crate) fn is_nearly_full(producers: &Allowance) -> bool {
+pub(crate) fn is_nearly_full(producers: &StateLimit) -> bool {
     producers.excess() > producers.max() / 20
 }
 
@@ -75,7 +75,7 @@ impl Partition {
         let now_ms = clock.since_ms.saturating_add(led_ms);
         let is_new = led < GRACE && led_ms < expiration_ms;
         let due = self.producers.expiry_due(now_ms, expiration_ms, is_new);
-        let gives_way = is_nearly_full(self.producers_share.borrow().allowance())
+        let gives_way = is_nearly_full(self.producers_share.borrow().state_limit())
             && !self.groups.shard().is_mutated(Mutation::KeepEndedIds);
         let finished = gives_way.then(|| self.producers.finished_up_to(wall_ms - FINISHED_MS));
         let Some(up_to) = due.map(|due| due.up_to).max(finished.flatten()) else { return Ok(()) };

@@ -45,7 +45,7 @@ use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::transactions::TRANSACTIONS_TOPIC;
 use log::{Offset, PartitionLog};
 use metadata::TopicId;
-use net::allowances::{Allowances, Share};
+use net::state_limits::{Share, StateLimits};
 use raft::Groups;
 use rt::{Instant, Notify};
 use wal::{Index, Owner, Term};
@@ -180,11 +180,11 @@ impl Partition {
         alarm: Notify,
         elections: Option<Elections>,
     ) -> Partition {
-        let allowances = Allowances::of(groups.shard());
+        let state_limits = StateLimits::of(groups.shard());
         log.set_mirror(config.link.is_some());
         Partition {
-            producers_share: allowances.producers.share(0).into(),
-            aborted_share: allowances.aborted.share(0).into(),
+            producers_share: state_limits.producers.share(0).into(),
+            aborted_share: state_limits.aborted.share(0).into(),
             groups: groups.clone(),
             is_imported: config.is_imported(),
             pending_deletions: Default::default(),

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use coordinators::transactions::runtime::{Decision, MarkerError};
 use coordinators::transactions::Producer;
 use log::AbortedTransaction;
-use net::allowances::{Claimant, Share};
 use net::builder::BatchBuilder;
+use net::state_limits::{Claimant, Share};
 use rt::{Instant, Mutation};
 use wal::{Index, Term};
 
@@ -110,11 +110,11 @@ impl Partition {
         }
         let (mut producers, mut aborted) =
             (self.producers_share.borrow_mut(), self.aborted_share.borrow_mut());
-        let holder = producers.allowance().holders().of_producer(info.producer_id);
-        if status.is_none() && !producers.allowance().admits_for(1, claimant, holder.as_ref()) {
+        let holder = producers.state_limit().holders().of_producer(info.producer_id);
+        if status.is_none() && !producers.state_limit().admits_for(1, claimant, holder.as_ref()) {
             return Err(AppendError::NodeHasTooManyProducers);
         }
-        if begins && !aborted.allowance().admits_for(1, Claimant::New, holder.as_ref()) {
+        if begins && !aborted.state_limit().admits_for(1, Claimant::New, holder.as_ref()) {
             return Err(AppendError::TooManyAborted);
         }
         holder.iter().for_each(|holder| producers.grow_for(holder));

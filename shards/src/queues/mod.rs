@@ -161,7 +161,7 @@ impl Queues {
             return Ok(queue);
         }
         let led = queue::led_partition(broker, partition)?;
-        if !broker.allowances().groups.admits_despite_overflow(queue::kept_bytes(group)) {
+        if !broker.state_limits().groups.admits_despite_overflow(queue::kept_bytes(group)) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
         let queue = Queue::start(broker, self, group, led);

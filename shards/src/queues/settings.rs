@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use metadata::WINDOW_CHANGES_LEVEL;
-use net::allowances::{Allowance, Claimant};
+use net::state_limits::{Claimant, StateLimit};
 
 use super::window::{Rules, RUN_BYTES};
 use crate::config::group_settings::{GroupSettings, BACKOFF, BACKOFF_MAX, DELAY};
@@ -54,7 +54,7 @@ impl Settings {
 
     /// Waiting records leave half of the memory for groups to other state, and those behind
     /// busy keys three quarters.
-    pub(crate) fn limit_to(&mut self, memory: &Allowance) {
+    pub(crate) fn limit_to(&mut self, memory: &StateLimit) {
         if !memory.admits(RUN_BYTES, Claimant::Known) {
             self.rules.window_limit = SHORT_WINDOW_LIMIT;
         }

@@ -16,8 +16,8 @@ use std::time::Duration;
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::transactions::runtime::Transactions;
 use metadata::{Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError};
-use net::allowances::Allowances;
 use net::audit::Origin;
+use net::state_limits::StateLimits;
 use raft::Groups;
 use rt::{Dir, Shard, ShardId};
 use wal::{shard_of, GroupId, Term, Wal};
@@ -95,7 +95,7 @@ pub(super) struct Inner {
     validators: Validators,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
-    allowances: Allowances,
+    state_limits: StateLimits,
     pub(super) searches: super::lag::reader::Searches,
     pub(super) validation: Rc<std::cell::Cell<crate::partition::validated::Validation>>,
 }
@@ -114,8 +114,8 @@ impl Broker {
             image: Box::new(move || served.image()),
             settings: parts.options.settings.clone(),
         };
-        let allowances = Allowances::of(&parts.shard);
-        parts.options.kept.apply_to(&allowances);
+        let state_limits = StateLimits::of(&parts.shard);
+        parts.options.kept.apply_to(&state_limits);
         let cluster = ClusterView::new(
             parts.shard.clone(),
             parts.nodes.clone(),
@@ -127,7 +127,7 @@ impl Broker {
             cluster: Rc::new(cluster),
             directories: DataDirectories::new(parts.options.clone(), &parts.data, more_directories),
             shutdown: Rc::new(Shutdown::new()),
-            allowances,
+            state_limits,
             sessions: RefCell::new(Sessions::with_pool(fetch_sessions.own, fetch_sessions.pool)),
             budgets,
             producer_ids: RefCell::new(0..0),
@@ -389,8 +389,8 @@ impl Broker {
         &self.inner.transactions
     }
 
-    pub fn allowances(&self) -> &Allowances {
-        &self.inner.allowances
+    pub fn state_limits(&self) -> &StateLimits {
+        &self.inner.state_limits
     }
 
     pub(crate) fn follower_reads(&self) -> &FollowerReads {

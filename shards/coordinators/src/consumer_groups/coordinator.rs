@@ -24,7 +24,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net::allowances::Allowance;
+use net::state_limits::StateLimit;
 use rt::Instant;
 use uuid::Uuid;
 
@@ -110,7 +110,7 @@ pub(crate) struct Coordinator {
     /// The keys of pending offsets, by producer id.
     pub(super) open_transactions: BTreeMap<i64, BTreeSet<OffsetKey>>,
     pub(super) catalog: Rc<dyn Catalog>,
-    pub(super) allowance: Allowance,
+    pub(super) state_limit: StateLimit,
     /// The user whose request is being handled.
     pub(super) actor: Option<net::holders::Holder>,
     /// The groups whose memory must be counted again, and whether their members may have changed.
@@ -154,7 +154,7 @@ impl Coordinator {
             catalog,
             new_uuid,
             batch_max_bytes: usize::MAX,
-            allowance: Allowance::default(),
+            state_limit: StateLimit::default(),
             actor: None,
             touched: BTreeMap::new(),
             deserted: BTreeSet::new(),

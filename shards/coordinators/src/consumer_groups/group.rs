@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use indexmap::IndexMap;
 
-use net::allowances::Share;
+use net::state_limits::Share;
 
 use super::alarms::Alarm;
 use super::consumer_protocol::ConsumerGroup;

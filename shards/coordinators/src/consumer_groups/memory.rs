@@ -2,7 +2,7 @@
 //!
 //! Offsets are counted as they change. Members are counted again after each event that may have changed them.
 
-use net::allowances::{Allowance, Claimant};
+use net::state_limits::{Claimant, StateLimit};
 
 use super::coordinator::Coordinator;
 use super::group::{Group, Member};
@@ -77,9 +77,9 @@ impl Group {
 }
 
 impl Coordinator {
-    /// Counts the groups in this allowance. To be called before the first event.
-    pub(crate) fn count_in(&mut self, allowance: Allowance) {
-        self.allowance = allowance;
+    /// Counts the groups in this state limit. To be called before the first event.
+    pub(crate) fn count_in(&mut self, state_limit: StateLimit) {
+        self.state_limit = state_limit;
     }
 
     /// The event has changed no member of this group.
@@ -109,7 +109,7 @@ impl Coordinator {
             let windows = group.share_group.as_ref().map_or(0, |it| it.windows_bytes);
             let parts = first + windows + group.sizes.offsets + group.sizes.members;
             let bytes = GROUP_BYTES + id.len() + parts;
-            let share = group.share.get_or_insert_with(|| self.allowance.share(0));
+            let share = group.share.get_or_insert_with(|| self.state_limit.share(0));
             self.actor.iter().for_each(|actor| share.adopt(actor));
             share.set(bytes);
         }
@@ -119,7 +119,7 @@ impl Coordinator {
     pub(super) fn evict_empty_groups(&mut self, now: Now) {
         self.count();
         for _ in 0..EVICTION_STEP_GROUPS {
-            if !self.allowance.is_crowded() {
+            if !self.state_limit.is_crowded() {
                 return;
             }
             let Some(id) = self.deserted.pop_first() else { return };
@@ -134,9 +134,9 @@ impl Coordinator {
         let known = self.groups.get(group);
         let holder = self.actor.as_ref().or_else(|| known?.share.as_ref()?.holder());
         let is_admitted = match known {
-            Some(_) => self.allowance.admits_for(more, Claimant::Known, holder),
+            Some(_) => self.state_limit.admits_for(more, Claimant::Known, holder),
             None => {
-                self.allowance.admits_for(GROUP_BYTES + group.len() + more, Claimant::New, holder)
+                self.state_limit.admits_for(GROUP_BYTES + group.len() + more, Claimant::New, holder)
             }
         };
         is_admitted.then_some(()).ok_or(GroupError::NodeIsFull)

@@ -19,9 +19,9 @@ use std::future::{poll_fn, Future};
 use std::pin::pin;
 use std::rc::Rc;
 
-use net::allowances::Allowances;
 use net::builder::Marker;
 use net::holders::Holder;
+use net::state_limits::StateLimits;
 use rt::Shard;
 
 use super::consumer_protocol::{Catalog, ConsumerDescription, ConsumerHeartbeat, ConsumerResponse};
@@ -100,7 +100,7 @@ impl Coordinators {
                 Box::new(move || entropy.entropy()),
                 catalog.clone(),
             );
-            coordinator.count_in(Allowances::of(shard).groups);
+            coordinator.count_in(StateLimits::of(shard).groups);
             load::load(shard, journal.log(), &mut coordinator).await?;
             let groups = PartitionGroups::start(shard, journal, topics.clone(), coordinator);
             groups.set_config(config.borrow().clone());

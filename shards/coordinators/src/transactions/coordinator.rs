@@ -12,8 +12,8 @@ mod recovery;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use net::allowances::{Allowance, Claimant, Share};
 use net::builder::Marker;
+use net::state_limits::{Claimant, Share, StateLimit};
 use rt::Instant;
 
 use super::idle::{IdleIds, NodeIds, Origin, Usage, User};
@@ -56,9 +56,9 @@ impl Coordinator {
         coordinator
     }
 
-    /// Counts its memory in this allowance from now on.
-    pub(crate) fn count_in(&mut self, allowance: &Allowance) {
-        self.kept = allowance.share(self.kept.amount());
+    /// Counts its memory in this state limit from now on.
+    pub(crate) fn count_in(&mut self, state_limit: &StateLimit) {
+        self.kept = state_limit.share(self.kept.amount());
     }
 
     /// Lets its idle ids give way with those of the node's other coordinators from now on.
@@ -70,23 +70,23 @@ impl Coordinator {
     /// Stops counting on this node. Tasks keep a coordinator for a while after it has ended, and ids
     /// that its successor counts a second time would make others expire.
     pub(crate) fn retire(&mut self) {
-        self.count_in(&Allowance::default());
+        self.count_in(&StateLimit::default());
         self.idle.leave();
     }
 
     fn check_room(&self, bytes: usize, claimant: Claimant) -> Result<(), TransactionError> {
-        let allowance = self.kept.allowance();
-        if !allowance.has_room(bytes, claimant) && self.idle.make_room() {
+        let state_limit = self.kept.state_limit();
+        if !state_limit.has_room(bytes, claimant) && self.idle.make_room() {
             // All clients retry after this error, whereas a refusal ends their producer.
             return Err(TransactionError::Loading);
         }
-        allowance.admits(bytes, claimant).then_some(()).ok_or(TransactionError::NodeIsFull)
+        state_limit.admits(bytes, claimant).then_some(()).ok_or(TransactionError::NodeIsFull)
     }
 
     /// Asked only beyond the limit, because the check takes a lock that all shards share.
     fn has_small_user(&self, id: &str) -> bool {
-        let allowance = self.kept.allowance();
-        allowance.used() > allowance.max() && self.idle.holds_little(self.idle.origin(id).user)
+        let state_limit = self.kept.state_limit();
+        state_limit.used() > state_limit.max() && self.idle.holds_little(self.idle.origin(id).user)
     }
 
     fn check_new(
@@ -94,14 +94,15 @@ impl Coordinator {
         (id, user): (&str, User),
         is_recovery: bool,
     ) -> Result<(), TransactionError> {
-        let allowance = self.kept.allowance();
+        let state_limit = self.kept.state_limit();
         // Its id may have expired early, and with it the proof that a successor has fenced this producer. Early
         // expiry keeps a node near 90%. After an ordinary expiry the producer recovers, as in Kafka.
-        if is_recovery && allowance.used() > allowance.max() / 5 * 4 {
+        if is_recovery && state_limit.used() > state_limit.max() / 5 * 4 {
             return Err(TransactionError::Fenced);
         }
         // Ids in repeated use never give way, so one user could otherwise lock out all others.
-        if self.idle.holds_little(user) && allowance.has_small_reserve(id_bytes(id), Claimant::New)
+        if self.idle.holds_little(user)
+            && state_limit.has_small_reserve(id_bytes(id), Claimant::New)
         {
             return Ok(());
         }
@@ -199,7 +200,7 @@ impl Coordinator {
             return Err(TransactionError::TooLarge);
         }
         let more = next.kept_bytes(id) - self.transactions[id].kept_bytes(id);
-        let is_reserved = self.kept.allowance().has_small_reserve(more, Claimant::Known);
+        let is_reserved = self.kept.state_limit().has_small_reserve(more, Claimant::Known);
         if !(is_reserved && self.has_small_user(id)) {
             self.check_room(more, Claimant::Known)?;
         }

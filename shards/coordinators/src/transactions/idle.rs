@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use net::allowances::Allowance;
+use net::state_limits::StateLimit;
 use rt::Shard;
 
 use super::coordinator::id_bytes;
@@ -125,7 +125,7 @@ impl IdleIds {
     pub(crate) fn holds_little(&self, user: User) -> bool {
         self.node.as_ref().is_some_and(|(node, _)| {
             let bytes = node.lock().user_bytes.get(&user).copied().unwrap_or(0);
-            user != User::ANONYMOUS && node.allowance.is_little(bytes as u64)
+            user != User::ANONYMOUS && node.state_limit.is_little(bytes as u64)
         })
     }
 
@@ -149,12 +149,12 @@ impl IdleIds {
     /// whether it should ask again at once.
     pub(crate) fn choose(&self) -> (Vec<Arc<str>>, bool) {
         let Some((node, number)) = &self.node else { return (Vec::new(), false) };
-        if !node.allowance.is_crowded() {
+        if !node.state_limit.is_crowded() {
             return (Vec::new(), false);
         }
         let mut index = node.lock();
         let mut chosen = 0;
-        while let Some(stamp) = index.next(&node.allowance).filter(|_| chosen < STEP_IDS) {
+        while let Some(stamp) = index.next(&node.state_limit).filter(|_| chosen < STEP_IDS) {
             index.make_due(stamp);
             chosen += 1;
         }
@@ -168,8 +168,8 @@ impl IdleIds {
     pub(crate) fn make_room(&self) -> bool {
         self.node.as_ref().is_some_and(|(node, _)| {
             let index = node.lock();
-            node.allowance.is_crowded() && !index.due.is_empty()
-                || index.next(&node.allowance).is_some()
+            node.state_limit.is_crowded() && !index.due.is_empty()
+                || index.next(&node.state_limit).is_some()
         })
     }
 
@@ -233,21 +233,21 @@ pub struct Expired {
 #[derive(Clone)]
 pub(super) struct NodeIds {
     index: Arc<Mutex<Index>>,
-    allowance: Allowance,
+    state_limit: StateLimit,
 }
 
 impl NodeIds {
     pub(crate) fn of(shard: &Shard) -> NodeIds {
-        let allowance = net::allowances::Allowances::of(shard).transactions;
-        shard.common(|| NodeIds::new(allowance))
+        let state_limit = net::state_limits::StateLimits::of(shard).transactions;
+        shard.common(|| NodeIds::new(state_limit))
     }
 
-    pub(crate) fn new(allowance: Allowance) -> NodeIds {
-        let affordable = (allowance.max() / LIMIT_BYTES_PER_KEPT_ID).min(FAMILY_KEEPS as u64);
+    pub(crate) fn new(state_limit: StateLimit) -> NodeIds {
+        let affordable = (state_limit.max() / LIMIT_BYTES_PER_KEPT_ID).min(FAMILY_KEEPS as u64);
         let family_keeps = SERIES_KEEPS.max(affordable as usize);
         NodeIds {
             index: Arc::new(Mutex::new(Index { family_keeps, ..Index::default() })),
-            allowance,
+            state_limit,
         }
     }
 
@@ -386,8 +386,8 @@ impl Index {
     }
 
     /// The id that gives way next, if the node would still be crowded without those that are due.
-    fn next(&self, allowance: &Allowance) -> Option<Stamp> {
-        if allowance.excess() <= self.due_bytes as u64 {
+    fn next(&self, state_limit: &StateLimit) -> Option<Stamp> {
+        if state_limit.excess() <= self.due_bytes as u64 {
             return None;
         }
         let descent = std::iter::successors(self.largest(None), |it| self.largest(Some(*it)));

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use net::allowances::Allowances;
 use net::builder::Marker;
+use net::state_limits::StateLimits;
 use net::LocalFuture;
 use rt::{Instant, Mutation, Notify, Shard};
 
@@ -334,7 +334,7 @@ async fn load(shard: &Shard, log: &dyn CoordinatorLog, epoch: i32) -> Result<Coo
     reading.await?;
     let mut coordinator = Coordinator::restore(Now::on(shard), transactions);
     coordinator.recovered = recovered;
-    coordinator.count_in(&Allowances::of(shard).transactions);
+    coordinator.count_in(&StateLimits::of(shard).transactions);
     if !shard.is_mutated(Mutation::KeepEndedIds) {
         coordinator.join_eviction(NodeIds::of(shard));
     }

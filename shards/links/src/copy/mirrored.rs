@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use net::allowances::Claimant;
 use net::batch::{Batch, BatchHeader};
 use net::builder::Marker;
+use net::state_limits::Claimant;
 use rt::Instant;
 use shards::log::repair::may_hide_markers;
 use shards::log::{Offset, ReadRequest};
@@ -475,7 +475,7 @@ impl Mirrored {
             }
             let is_abort = Marker::read(&batch.header, &batch.bytes)
                 .is_some_and(|(it, _)| it == Marker::Abort);
-            if is_abort && !broker.allowances().aborted.admits(1, Claimant::New) {
+            if is_abort && !broker.state_limits().aborted.admits(1, Claimant::New) {
                 return Err(AppendError::TooManyAborted.into());
             }
             let batch = batches::without_horizon(batch).map_err(|why| unusable(base, &why))?;

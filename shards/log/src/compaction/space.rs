@@ -12,12 +12,12 @@ pub(crate) struct Space<'a> {
     log: &'a PartitionInner,
     free_bytes_min: u64,
     /// How many bytes may be written before the free space is checked again.
-    allowance: u64,
+    unchecked_bytes: u64,
 }
 
 impl Space<'_> {
     pub(crate) fn new(log: &PartitionInner, free_bytes_min: u64) -> Space<'_> {
-        Space { log, free_bytes_min, allowance: 0 }
+        Space { log, free_bytes_min, unchecked_bytes: 0 }
     }
 
     /// How many bytes may be written now.
@@ -28,11 +28,11 @@ impl Space<'_> {
 
     /// Counts bytes that are to be written. False if the disk has no room for them.
     pub(crate) async fn take(&mut self, bytes: u64) -> bool {
-        if self.allowance < bytes {
-            self.allowance = self.usable_bytes().await.min(bytes + STEP_BYTES);
+        if self.unchecked_bytes < bytes {
+            self.unchecked_bytes = self.usable_bytes().await.min(bytes + STEP_BYTES);
         }
-        let fits = bytes <= self.allowance;
-        self.allowance = self.allowance.saturating_sub(bytes);
+        let fits = bytes <= self.unchecked_bytes;
+        self.unchecked_bytes = self.unchecked_bytes.saturating_sub(bytes);
         fits
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use coordinators::consumer_groups::consumer_protocol::PartitionId;
 use indexmap::IndexSet;
-use net::allowances::{Claimant, Share};
+use net::state_limits::{Claimant, Share};
 use net::{ConnectionContext, ErrorCode};
 use rt::ShardId;
 
@@ -94,16 +94,16 @@ impl Session {
         (group, member): Names,
         most: usize,
     ) -> Result<Session, Refusal> {
-        let (node, allowance) =
-            (broker.shard().common(Arc::<NodeSessions>::default), &broker.allowances().groups);
-        let user = context.holder(allowance.holders());
-        if !allowance.admits_for(SESSION_BYTES + group.len(), Claimant::Known, user) {
-            return Err(no_room(allowance.setting()));
+        let (node, state_limit) =
+            (broker.shard().common(Arc::<NodeSessions>::default), &broker.state_limits().groups);
+        let user = context.holder(state_limit.holders());
+        if !state_limit.admits_for(SESSION_BYTES + group.len(), Claimant::Known, user) {
+            return Err(no_room(state_limit.setting()));
         }
         let counted =
             node.open.try_update(Relaxed, Relaxed, |open| (open < most).then_some(open + 1));
         counted.map_err(|_| no_room("group.share.max.share.sessions"))?;
-        let mut memory = allowance.share(0);
+        let mut memory = state_limit.share(0);
         user.into_iter().for_each(|user| memory.grow_for(user));
         memory.set(SESSION_BYTES + group.len());
         Ok(Session {
@@ -125,11 +125,14 @@ impl Session {
         forgotten: &BTreeSet<PartitionId>,
     ) -> Result<Vec<PartitionId>, Refusal> {
         let is_new = |it: &&PartitionId| !self.partitions.contains(*it) && !forgotten.contains(it);
-        let (new, allowance) =
-            (Vec::from_iter(named.iter().filter(is_new).copied()), self.memory.allowance());
-        if !allowance.admits_for(new.len() * PARTITION_BYTES, Claimant::Known, self.memory.holder())
-        {
-            return Err(no_room(allowance.setting()));
+        let (new, state_limit) =
+            (Vec::from_iter(named.iter().filter(is_new).copied()), self.memory.state_limit());
+        if !state_limit.admits_for(
+            new.len() * PARTITION_BYTES,
+            Claimant::Known,
+            self.memory.holder(),
+        ) {
+            return Err(no_room(state_limit.setting()));
         }
         self.partitions.retain(|partition| !forgotten.contains(partition));
         self.partitions.extend(&new);

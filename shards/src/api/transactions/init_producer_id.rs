@@ -5,7 +5,7 @@
 
 use coordinators::transactions::{Producer, TransactionError};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
-use net::allowances::Claimant;
+use net::state_limits::Claimant;
 use net::ErrorCode;
 
 use super::{code, on_coordinator};
@@ -50,7 +50,7 @@ async fn init(
     let principal = principal.to_owned();
     let init = async move |broker: Broker, home, id: String| {
         // The reserve beyond `producers_max` is for the ids that exist.
-        let producers = &broker.allowances().producers;
+        let producers = &broker.state_limits().producers;
         let user = principal.strip_prefix("User:").filter(|user| *user != "ANONYMOUS");
         let holder = user.map(|user| producers.holders().named(user));
         let is_full = producers.used() >= producers.max();

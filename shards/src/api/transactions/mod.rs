@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use coordinators::transactions::runtime::Addition;
 use coordinators::transactions::{Producer, TopicPartition, TransactionError, TRANSACTIONS_TOPIC};
-use net::allowances::Claimant;
+use net::state_limits::Claimant;
 use net::ErrorCode;
 
 use crate::partition::AppendError;
@@ -72,8 +72,8 @@ async fn add(
 /// Each partition remembers the producer of a marker, also without any records. Near `producers_max`, only
 /// the replicas on this node that do not know the producer yet count.
 async fn has_room_for(broker: &Broker, producer: Producer, partitions: &[TopicPartition]) -> bool {
-    let (allowance, image) = (&broker.allowances().producers, broker.image());
-    if allowance.used() + partitions.len() as u64 <= allowance.max() {
+    let (state_limit, image) = (&broker.state_limits().producers, broker.image());
+    if state_limit.used() + partitions.len() as u64 <= state_limit.max() {
         return true;
     }
     let group =
@@ -85,8 +85,8 @@ async fn has_room_for(broker: &Broker, producer: Producer, partitions: &[TopicPa
             replicas.filter(|it| it.borrow().producers().status(producer.id).is_none()).count(),
         )
     });
-    let holder = allowance.holders().of_producer(producer.id);
-    allowance.admits_for(unaware.await.into_iter().sum(), Claimant::Known, holder.as_ref())
+    let holder = state_limit.holders().of_producer(producer.id);
+    state_limit.admits_for(unaware.await.into_iter().sum(), Claimant::Known, holder.as_ref())
 }
 
 /// `knows_fenced`: the version of the request has PRODUCER_FENCED (KIP-588).

@@ -11,8 +11,8 @@ use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-use net::allowances::Claimant;
 use net::builder::Marker;
+use net::state_limits::Claimant;
 use net::ErrorCode;
 use wal::GroupId;
 
@@ -90,7 +90,7 @@ async fn write(
 ) -> Result<(), ErrorCode> {
     let partition = broker.partition_table().find(group)?;
     let status = partition.borrow().producers().status(decision.producer.id);
-    let lacks_room = status.is_none() && !broker.allowances().producers.admits(1, Claimant::New);
+    let lacks_room = status.is_none() && !broker.state_limits().producers.admits(1, Claimant::New);
     if lacks_room || partition.borrow().config().link.is_some() {
         return Err(ErrorCode::PolicyViolation);
     }

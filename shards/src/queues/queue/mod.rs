@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::allowances::Share;
+use net::state_limits::Share;
 use net::ErrorCode;
 use rt::{Instant, Mutation, Notify, Semaphore};
 use wal::{GroupId, Term};
@@ -157,7 +157,7 @@ impl Queue {
             is_queued_for_store: Cell::default(),
             stored_bytes: Cell::default(),
             settings: Cell::default(),
-            memory: RefCell::new(broker.allowances().groups.share(0)),
+            memory: RefCell::new(broker.state_limits().groups.share(0)),
         });
         queue.memory.borrow_mut().set_granted(kept_bytes(group));
         broker.shard().spawn(queue.clone().run()).detach();
@@ -206,7 +206,7 @@ impl Queue {
                 settings
             }
         };
-        settings.limit_to(&self.broker.allowances().groups);
+        settings.limit_to(&self.broker.state_limits().groups);
         match settings.delay_ms {
             0 => self.due_end.set(self.partition.borrow().high_watermark()),
             _ => settings.rules.due_end = self.due_end.get(),

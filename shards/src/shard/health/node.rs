@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{GroupId, NodeId};
-use net::allowances::Allowances;
+use net::state_limits::StateLimits;
 use net::text::counted;
 use rt::ShardId;
 use security::tls::Expiring;
@@ -252,7 +252,7 @@ impl Findings {
     }
 
     fn report_limits(&mut self, broker: &Broker) {
-        let Allowances { groups, transactions, producers, aborted, .. } = broker.allowances();
+        let StateLimits { groups, transactions, producers, aborted, .. } = broker.state_limits();
         for limit in [groups, transactions, producers, aborted] {
             // A limit in bytes rejects clients before it is reached exactly.
             if limit.refusals() > 0 && limit.used() >= limit.max() - limit.max() / 50 {

@@ -189,15 +189,15 @@ async fn producers(broker: Broker) {
     loop {
         let check_ms = broker.metadata().config().producer_id_expiration_ms / PRODUCERS_CHECKS;
         let check_ms = check_ms.clamp(PRODUCERS_CHECK_MIN_MS, PRODUCERS_CHECK_MAX_MS);
-        let allowance = &broker.allowances().producers;
+        let state_limit = &broker.state_limits().producers;
         for _ in 0..check_ms / PRODUCERS_CHECK_MIN_MS {
             shard.sleep(Duration::from_millis(PRODUCERS_CHECK_MIN_MS as u64)).await;
-            if is_nearly_full(allowance) {
+            if is_nearly_full(state_limit) {
                 break;
             }
         }
         let (is_crowded, usual_ms) =
-            (allowance.is_crowded(), broker.metadata().config().producer_id_expiration_ms);
+            (state_limit.is_crowded(), broker.metadata().config().producer_id_expiration_ms);
         let expiration_ms = if is_crowded { usual_ms.min(CROWDED_EXPIRATION_MS) } else { usual_ms };
         for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
             let (now, wall_ms) = (shard.now(), shard.wall_ms());

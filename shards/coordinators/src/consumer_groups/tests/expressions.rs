@@ -53,7 +53,7 @@ impl World {
     /// What the groups take of `groups_max_bytes`.
     fn counted_bytes(&mut self) -> u64 {
         self.settle();
-        self.coordinator.allowance.used()
+        self.coordinator.state_limit.used()
     }
 }
 

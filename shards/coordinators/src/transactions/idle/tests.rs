@@ -23,11 +23,11 @@ impl Node {
     }
 
     fn replaying(before: &[Coordinator; 2], limit_bytes: u64) -> Node {
-        let allowance = Allowance::default();
-        allowance.set_max(limit_bytes);
+        let state_limit = StateLimit::default();
+        state_limit.set_max(limit_bytes);
         let known = before.iter().flat_map(|it| it.transactions().values());
         let wall_ms = known.map(|it| it.updated_ms).max().unwrap_or(1 << 40);
-        let (ids, now) = (NodeIds::new(allowance), Now { mono: Instant::ZERO, wall_ms });
+        let (ids, now) = (NodeIds::new(state_limit), Now { mono: Instant::ZERO, wall_ms });
         let coordinators = before.each_ref().map(|before| {
             let mut found = BTreeMap::new();
             for (key, value) in &before.records {
@@ -37,7 +37,7 @@ impl Node {
                 };
             }
             let mut coordinator = Coordinator::restore(now, found);
-            coordinator.count_in(&ids.allowance);
+            coordinator.count_in(&ids.state_limit);
             coordinator.join_eviction(ids.clone());
             coordinator
         });
@@ -118,7 +118,7 @@ fn a_job_evicts_only_its_own_old_checkpoints() {
     let Expired { early, young } = node.ids.expired();
     assert!(early > 6000 && young == early, "{early} {young}");
     node.coordinators.iter_mut().for_each(Coordinator::retire);
-    assert!(node.ids.lock().ids.is_empty() && node.ids.allowance.used() == 0);
+    assert!(node.ids.lock().ids.is_empty() && node.ids.state_limit.used() == 0);
 }
 
 #[test]
@@ -243,10 +243,10 @@ fn ids_that_a_failover_has_brought_leave_the_reserve_to_small_users() {
     let (producer, now) = (next.init(bob, "new").unwrap(), next.now);
     next.home("new").add(now, ("new", producer), &partitions, 1000).unwrap();
     // Many small users still get only an eighth.
-    let before = next.ids.allowance.used();
+    let before = next.ids.state_limit.used();
     let is_refused = |id: &String| (0..2).any(|_| next.init(User::named(id), id).is_err());
     assert!(workers(0..1000).iter().any(is_refused));
-    assert!(next.ids.allowance.used() - before <= limit_bytes / 8);
+    assert!(next.ids.state_limit.used() - before <= limit_bytes / 8);
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn a_node_above_its_limit_lets_new_ids_retry_and_spares_an_id_that_is_used() {
     next.coordinators.iter_mut().for_each(|it| while it.evict_idle_ids(now) {});
     next.init_all(ANYONE, &["new".into()]);
     assert!(next.has_all(&used) && next.has_all(&checkpoints("job", 120..220)));
-    assert_eq!(next.ids.allowance.refusals(), 0);
+    assert_eq!(next.ids.state_limit.refusals(), 0);
 }
 
 #[test]

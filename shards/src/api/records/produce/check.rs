@@ -8,10 +8,10 @@ use std::sync::Arc;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::ProduceRequest;
 use metadata::{Image, Topic, TopicId};
-use net::allowances::Allowances;
 use net::batch::BatchHeader;
 use net::produce::TOPIC_IDS_SINCE;
 use net::retry_order::Sent;
+use net::state_limits::StateLimits;
 use net::{ConnectionContext, ErrorCode, Request};
 use rt::Instant;
 use wal::GroupId;
@@ -115,7 +115,7 @@ impl Checks {
             self.sent(located.group, terms, data).iter().for_each(Sent::refused);
             return Checked::Refused(Refused::with_message(ErrorCode::KafkaStorageError, message));
         }
-        self.note_producer(broker.allowances(), data);
+        self.note_producer(broker.state_limits(), data);
         let produced = self.produced(&topic.name, config, data);
         let (group, name) = (located.group, &topic.name);
         let deferred =
@@ -139,8 +139,8 @@ impl Checks {
     }
 
     /// Tells the partition whose producer this is, if it may be new there, or if a limit may refuse it.
-    fn note_producer(&self, allowances: &Allowances, data: &PartitionProduceData) {
-        let Allowances { producers, aborted, .. } = allowances;
+    fn note_producer(&self, state_limits: &StateLimits, data: &PartitionProduceData) {
+        let StateLimits { producers, aborted, .. } = state_limits;
         let Some(holder) = self.context.holder(producers.holders()) else { return };
         let is_crowded = || [producers, aborted].iter().any(|it| it.used() >= it.max());
         let header = header_of(data)

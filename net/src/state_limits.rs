@@ -1,6 +1,6 @@
-//! Limits what clients can make a node keep. All shards count in the same [`Allowance`].
+//! Limits what clients can make a node keep. All shards count in the same [`StateLimit`].
 //!
-//! Each owner of such state counts it in a [`Share`], and asks the allowance before a client's request adds to it. State
+//! Each owner of such state counts it in a [`Share`], and asks the state limit before a client's request adds to it. State
 //! from a replay or from a leader is counted but never refused, so a node always starts and follows. Two shards may be
 //! granted the same remaining bytes, so a limit can be exceeded by one request for each shard.
 //!
@@ -13,6 +13,9 @@ use std::sync::Arc;
 
 use crate::holders::{Holder, Holders};
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_net::allowances";
+
 /// A user holds little up to this part of a limit. With half of it, a team with one large group would
 /// not count; with twice, fewer teams would fit into the reserve.
 const LITTLE_DIVISOR: u64 = 32;
@@ -20,29 +23,29 @@ const LITTLE_DIVISOR: u64 = 32;
 /// takes over from two others, each with its whole reserve in use, holds a little more than four.
 const RESERVE_END_FACTOR: u64 = 5;
 
-/// The allowances of a node. They have no limits until those are set.
+/// The state limits of a node. They are unlimited until they are set.
 #[derive(Clone)]
-pub struct Allowances {
-    pub partitions: Allowance,
-    pub metadata: Allowance,
-    pub groups: Allowance,
-    pub transactions: Allowance,
-    pub producers: Allowance,
-    pub aborted: Allowance,
+pub struct StateLimits {
+    pub partitions: StateLimit,
+    pub metadata: StateLimit,
+    pub groups: StateLimit,
+    pub transactions: StateLimit,
+    pub producers: StateLimit,
+    pub aborted: StateLimit,
 }
 
-impl Allowances {
-    pub fn of(shard: &rt::Shard) -> Allowances {
-        shard.common(Allowances::unlimited)
+impl StateLimits {
+    pub fn of(shard: &rt::Shard) -> StateLimits {
+        shard.common(StateLimits::unlimited)
     }
 
-    fn unlimited() -> Allowances {
+    fn unlimited() -> StateLimits {
         let (holders, mut indexes) = (Holders::default(), 0..crate::holders::LIMITS);
         let mut named = |setting, remedy| {
             let index = indexes.next().expect("a holder has an amount for each allowance");
-            Allowance::named(setting, remedy, (holders.clone(), index))
+            StateLimit::named(setting, remedy, (holders.clone(), index))
         };
-        Allowances {
+        StateLimits {
             partitions: named(
                 "partitions_max",
                 "delete unused topics with `chronik-server topic delete`",
@@ -70,14 +73,14 @@ impl Allowances {
         }
     }
 
-    pub fn all(&self) -> [&Allowance; 6] {
-        let Allowances { partitions, metadata, groups, transactions, producers, aborted } = self;
+    pub fn all(&self) -> [&StateLimit; 6] {
+        let StateLimits { partitions, metadata, groups, transactions, producers, aborted } = self;
         [partitions, metadata, groups, transactions, producers, aborted]
     }
 }
 
 #[derive(Clone, Debug)]
-pub struct Allowance(Arc<Counts>);
+pub struct StateLimit(Arc<Counts>);
 
 #[derive(Debug)]
 struct Counts {
@@ -90,7 +93,7 @@ struct Counts {
     overflow: AtomicU64,
     refusals: AtomicU64,
     holders: Holders,
-    /// The place of this allowance among the amounts of a holder.
+    /// The place of this state limit among the amounts of a holder.
     index: usize,
 }
 
@@ -102,21 +105,21 @@ pub enum Claimant {
     Known,
 }
 
-impl Default for Allowance {
-    fn default() -> Allowance {
-        Allowance::named("", "", Default::default())
+impl Default for StateLimit {
+    fn default() -> StateLimit {
+        StateLimit::named("", "", Default::default())
     }
 }
 
-impl Allowance {
+impl StateLimit {
     fn named(
         setting: &'static str,
         remedy: &'static str,
         (holders, index): (Holders, usize),
-    ) -> Allowance {
+    ) -> StateLimit {
         let [max, used, overflow, refusals] = [u64::MAX, 0, 0, 0].map(AtomicU64::new);
         let counts = Counts { setting, remedy, max, used, overflow, refusals, holders, index };
-        Allowance(Arc::new(counts))
+        StateLimit(Arc::new(counts))
     }
 
     /// The name of the setting that gives the limit.
@@ -164,7 +167,7 @@ impl Allowance {
         let (max, setting, remedy) = (self.max(), self.setting(), self.0.remedy);
         let count = self.0.refusals.fetch_add(1, Relaxed) + 1;
         if count.is_power_of_two() || count.is_multiple_of(100_000) {
-            tracing::warn!(
+            tracing::warn!(target: LOG_TARGET,
                 "a client is refused because of {setting} = {max} ({count} times since the start): \
                  raise the setting, or {remedy}"
             );
@@ -180,7 +183,7 @@ impl Allowance {
             || self.admits(more, claimant)
     }
 
-    /// Like [`Allowance::admits`] for known state whose user is not known here. Overflow does not
+    /// Like [`StateLimit::admits`] for known state whose user is not known here. Overflow does not
     /// count, so the caller must count what it keeps with [`Share::set_granted`].
     pub fn admits_despite_overflow(&self, more: usize) -> bool {
         self.fits_reserve(more, 4) || self.admits(more, Claimant::Known)
@@ -242,14 +245,14 @@ impl Allowance {
 /// Counts until it is dropped.
 #[derive(Debug, Default)]
 pub struct Share {
-    of: Allowance,
+    of: StateLimit,
     amount: usize,
     /// The parts of `amount` that users hold, the last one to act last. The rest is nobody's.
     held: Vec<(Holder, usize)>,
 }
 
 impl Share {
-    pub fn allowance(&self) -> &Allowance {
+    pub fn state_limit(&self) -> &StateLimit {
         &self.of
     }
 
@@ -263,7 +266,7 @@ impl Share {
         self.change(amount, !self.held.is_empty());
     }
 
-    /// The same for growth that the allowance has admitted, whether or not it counts for a user.
+    /// The same for growth that the state limit has admitted, whether or not it counts for a user.
     pub fn set_granted(&mut self, amount: usize) {
         self.change(amount, true);
     }
@@ -338,49 +341,49 @@ mod tests {
 
     #[test]
     fn a_user_who_holds_little_has_a_reserve_that_no_other_can_take() {
-        let allowance = Allowance::default();
-        allowance.set_max(320);
-        let [big, small] = ["big", "small"].map(|user| allowance.holders().named(user));
-        let mut share = allowance.share(20);
+        let state_limit = StateLimit::default();
+        state_limit.set_max(320);
+        let [big, small] = ["big", "small"].map(|user| state_limit.holders().named(user));
+        let mut share = state_limit.share(20);
         share.grow_for(&big);
         share.set(400);
-        assert!(!allowance.admits_for(1, Claimant::Known, Some(&big)));
-        assert!(allowance.admits_for(10, Claimant::New, Some(&small)));
+        assert!(!state_limit.admits_for(1, Claimant::Known, Some(&big)));
+        assert!(state_limit.admits_for(10, Claimant::New, Some(&small)));
         share.adopt(&small);
-        assert_eq!([&big, &small].map(|it| allowance.held_by(it)), [380, 20]);
-        assert!(!allowance.admits_for(1, Claimant::New, Some(&small)));
+        assert_eq!([&big, &small].map(|it| state_limit.held_by(it)), [380, 20]);
+        assert!(!state_limit.admits_for(1, Claimant::New, Some(&small)));
         share.set(25);
-        assert_eq!([&big, &small].map(|it| allowance.held_by(it)), [5, 20]);
+        assert_eq!([&big, &small].map(|it| state_limit.held_by(it)), [5, 20]);
         drop(share);
-        assert_eq!([&big, &small].map(|it| allowance.held_by(it)), [0, 0]);
+        assert_eq!([&big, &small].map(|it| state_limit.held_by(it)), [0, 0]);
     }
 
     #[test]
     fn new_state_of_many_small_users_leaves_room_for_known_state() {
-        let allowance = Allowance::default();
-        allowance.set_max(320);
-        let (small, mut others) = (allowance.holders().named("small"), allowance.share(0));
+        let state_limit = StateLimit::default();
+        state_limit.set_max(320);
+        let (small, mut others) = (state_limit.holders().named("small"), state_limit.share(0));
         others.set_granted(360);
-        assert!(!allowance.admits_for(1, Claimant::New, Some(&small)));
-        assert!(allowance.admits(40, Claimant::Known));
+        assert!(!state_limit.admits_for(1, Claimant::New, Some(&small)));
+        assert!(state_limit.admits(40, Claimant::Known));
     }
 
     #[test]
     fn a_failover_leaves_the_reserve_as_it_was() {
-        let allowance = Allowance::default();
-        allowance.set_max(320);
-        let [big, small] = ["big", "small"].map(|user| allowance.holders().named(user));
-        let admits = |more, claimant, user| allowance.admits_for(more, claimant, Some(user));
-        let (mut own, mut others) = (allowance.share(0), allowance.share(0));
+        let state_limit = StateLimit::default();
+        state_limit.set_max(320);
+        let [big, small] = ["big", "small"].map(|user| state_limit.holders().named(user));
+        let admits = |more, claimant, user| state_limit.admits_for(more, claimant, Some(user));
+        let (mut own, mut others) = (state_limit.share(0), state_limit.share(0));
         own.grow_for(&big);
         own.set(320);
-        let loaded = allowance.share(160);
+        let loaded = state_limit.share(160);
         assert!(admits(10, Claimant::New, &small) && !admits(1, Claimant::Known, &big));
         // The reserve is no larger either, and what is given back is free again.
         others.set_granted(115);
         assert!(admits(5, Claimant::Known, &small) && !admits(6, Claimant::Known, &small));
         others.set_granted(0);
-        assert!(admits(10, Claimant::Known, &small) && allowance.admits_despite_overflow(80));
+        assert!(admits(10, Claimant::Known, &small) && state_limit.admits_despite_overflow(80));
         drop(loaded);
         others.set_granted(120);
         assert!(!admits(1, Claimant::Known, &small), "the overflow has left with its state");
@@ -388,28 +391,30 @@ mod tests {
 
     #[test]
     fn a_follower_charges_no_user_and_the_reserve_has_an_end() {
-        let allowance = Allowance::default();
-        allowance.set_max(320);
-        let (small, mut share) = (allowance.holders().named("small"), allowance.share(0));
+        let state_limit = StateLimit::default();
+        state_limit.set_max(320);
+        let (small, mut share) = (state_limit.holders().named("small"), state_limit.share(0));
         share.grow_for(&small);
         share.set(2);
         share.set_replicated(1599);
-        assert_eq!(allowance.held_by(&small), 2);
-        let admits = |more| allowance.admits_for(more, Claimant::New, Some(&small));
+        assert_eq!(state_limit.held_by(&small), 2);
+        let admits = |more| state_limit.admits_for(more, Claimant::New, Some(&small));
         assert!(admits(1) && !admits(2));
     }
 
     #[test]
     fn shares_add_up_and_known_claimants_have_a_reserve() {
-        let allowance = Allowance::default();
-        allowance.set_max(100);
-        let (mut first, second) = (allowance.share(70), allowance.share(30));
-        assert!(!allowance.admits(1, Claimant::New));
-        assert!(allowance.admits(25, Claimant::Known) && !allowance.admits(26, Claimant::Known));
+        let state_limit = StateLimit::default();
+        state_limit.set_max(100);
+        let (mut first, second) = (state_limit.share(70), state_limit.share(30));
+        assert!(!state_limit.admits(1, Claimant::New));
+        assert!(
+            state_limit.admits(25, Claimant::Known) && !state_limit.admits(26, Claimant::Known)
+        );
         first.set(500);
-        assert!(allowance.admits(0, Claimant::New));
+        assert!(state_limit.admits(0, Claimant::New));
         first.set(10);
         drop(second);
-        assert_eq!((allowance.used(), allowance.refusals()), (10, 2));
+        assert_eq!((state_limit.used(), state_limit.refusals()), (10, 2));
     }
 }
