@@ -546,11 +546,11 @@ impl Groups {
     /// Resolves when the log has failed, with the reason. The process must stop then.
     pub async fn failure(&self) -> String {
         loop {
-            let bell = self.inner.failure.notified();
+            let notified = self.inner.failure.notified();
             if let Some(reason) = self.inner.failed.borrow().clone() {
                 return reason;
             }
-            bell.await;
+            notified.await;
         }
     }
 

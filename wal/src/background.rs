@@ -30,12 +30,13 @@ pub(crate) async fn run(core: Rc<Core>) {
         let done = match next {
             Next::Prepare(sequence) => prepare(&core, sequence).await,
             Next::Fill if core.shard.now() < fill_from => {
-                rt::either(core.preparer_bell.notified(), core.shard.sleep_until(fill_from)).await;
+                rt::either(core.preparer_wakeup.notified(), core.shard.sleep_until(fill_from))
+                    .await;
                 continue;
             }
             Next::Fill => fill(&core).await,
             Next::Wait => {
-                core.preparer_bell.notified().await;
+                core.preparer_wakeup.notified().await;
                 continue;
             }
         };
@@ -123,7 +124,7 @@ async fn prepare(core: &Rc<Core>, sequence: FileSequence) -> Result<(), DiskErro
     sync_names(core).await?;
     core.state_mut().add_file(file);
     core.change.notify_all();
-    core.writer_bell.notify_one();
+    core.writer_wakeup.notify_one();
     Ok(())
 }
 
@@ -154,7 +155,7 @@ async fn can_use_spare(core: &Core) -> FileSequence {
             Next::Prepare(sequence) if core.preparing() && !core.state().spares.is_empty() => {
                 return sequence
             }
-            _ => core.preparer_bell.notified().await,
+            _ => core.preparer_wakeup.notified().await,
         }
     }
 }

@@ -81,23 +81,23 @@ pub(crate) struct Core {
     pub identity: Identity,
     state: RefCell<State>,
     /// There is something to write, or the log must stop.
-    pub writer_bell: Notify,
+    pub writer_wakeup: Notify,
     /// A file is needed, or space has become free.
-    pub preparer_bell: Notify,
+    pub preparer_wakeup: Notify,
     /// A file may have become recyclable.
-    pub recycler_bell: Notify,
+    pub recycler_wakeup: Notify,
     /// The log may run short of room; one listener.
-    pub pressure_bell: Notify,
+    pub pressure_wakeup: Notify,
     /// There may be room for data again.
-    pub room_bell: Notify,
+    pub room_wakeup: Notify,
     /// A frame is durable, or the log has ended; one consumer.
-    pub frame_bell: Notify,
+    pub frame_wakeup: Notify,
     /// A running replica was fenced; one consumer.
-    pub fence_bell: Notify,
+    pub fence_wakeup: Notify,
     /// The file `reached` is older than the last durable frame.
-    pub mark_bell: Notify,
+    pub mark_wakeup: Notify,
     /// The log begins to stop, has stopped, or is poisoned; for the task that updates `reached`.
-    pub end_bell: Notify,
+    pub end_wakeup: Notify,
     /// For all other waits: durable frames, prepared files, poison, stop.
     pub change: Notify,
     /// The background tasks hold it.
@@ -191,16 +191,16 @@ impl Core {
             configured,
             identity,
             state: RefCell::new(state),
-            writer_bell: Notify::new(),
-            preparer_bell: Notify::new(),
-            recycler_bell: Notify::new(),
-            pressure_bell: Notify::new(),
-            room_bell: Notify::new(),
-            frame_bell: Notify::new(),
-            fence_bell: Notify::new(),
+            writer_wakeup: Notify::new(),
+            preparer_wakeup: Notify::new(),
+            recycler_wakeup: Notify::new(),
+            pressure_wakeup: Notify::new(),
+            room_wakeup: Notify::new(),
+            frame_wakeup: Notify::new(),
+            fence_wakeup: Notify::new(),
             unreadable: RefCell::default(),
-            mark_bell: Notify::new(),
-            end_bell: Notify::new(),
+            mark_wakeup: Notify::new(),
+            end_wakeup: Notify::new(),
             change: Notify::new(),
             tasks: Gate::new(),
             keeping: Semaphore::new(1),
@@ -225,7 +225,7 @@ impl Core {
     pub(crate) fn fence_running(&self, owner: Owner, damage: Damage) -> Result<Placed, WalError> {
         let placed = self.put(&fence_parts(owner, damage.encode()), RecordClass::Needed)?;
         self.state_mut().fenced.push_back((owner, damage));
-        self.fence_bell.notify_one();
+        self.fence_wakeup.notify_one();
         Ok(placed)
     }
 
@@ -257,11 +257,11 @@ impl Core {
         let unprepared = !state.files.contains_key(&state.gather.file().next());
         drop(state);
         if begun {
-            self.pressure_bell.notify_one();
+            self.pressure_wakeup.notify_one();
         }
-        self.writer_bell.notify_one();
+        self.writer_wakeup.notify_one();
         if unprepared {
-            self.preparer_bell.notify_one();
+            self.preparer_wakeup.notify_one();
         }
         Ok(Placed { frame, offset, length: location.length, location })
     }
@@ -269,15 +269,15 @@ impl Core {
     /// Data is refused, so the flusher must make room.
     pub(crate) fn refuse(&self) {
         self.state_mut().refusing = true;
-        self.recycler_bell.notify_one();
-        self.pressure_bell.notify_one();
+        self.recycler_wakeup.notify_one();
+        self.pressure_wakeup.notify_one();
     }
 
     /// There is more room now.
     pub(crate) fn has_gained_room(&self) {
         self.state_mut().refusing = false;
-        self.recycler_bell.notify_one();
-        self.room_bell.notify_all();
+        self.recycler_wakeup.notify_one();
+        self.room_wakeup.notify_all();
         self.change.notify_all();
     }
 
@@ -286,17 +286,17 @@ impl Core {
         let error = error.into();
         tracing::error!(shard = self.shard.id().0, %error, "the write-ahead log has failed");
         self.state_mut().poisoned.get_or_insert(error);
-        self.ring_all();
+        self.notify_all();
     }
 
-    pub(crate) fn ring_all(&self) {
-        self.writer_bell.notify_one();
-        self.preparer_bell.notify_one();
-        self.recycler_bell.notify_one();
-        self.frame_bell.notify_one();
-        self.end_bell.notify_one();
-        self.pressure_bell.notify_one();
-        self.room_bell.notify_all();
+    pub(crate) fn notify_all(&self) {
+        self.writer_wakeup.notify_one();
+        self.preparer_wakeup.notify_one();
+        self.recycler_wakeup.notify_one();
+        self.frame_wakeup.notify_one();
+        self.end_wakeup.notify_one();
+        self.pressure_wakeup.notify_one();
+        self.room_wakeup.notify_all();
         self.change.notify_all();
     }
 

@@ -184,10 +184,10 @@ impl Mark {
 /// Names durable frames until the log has ended, including the last one.
 pub(crate) async fn run(core: Rc<Core>, mut mark: Mark) {
     loop {
-        rt::either(core.mark_bell.notified(), core.end_bell.notified()).await;
+        rt::either(core.mark_wakeup.notified(), core.end_wakeup.notified()).await;
         if core.running() {
             let soon = core.shard.sleep(NAMED_AFTER);
-            rt::either(core.end_bell.notified(), soon).await;
+            rt::either(core.end_wakeup.notified(), soon).await;
         }
         let (reached, stop) = {
             let state = core.state();

@@ -125,7 +125,7 @@ pub(crate) async fn open(
     settle(&wal, fences).await?;
     if let Some(mark) = mark {
         // After a crash, names of files may not be durable yet.
-        wal.core.mark_bell.notify_one();
+        wal.core.mark_wakeup.notify_one();
         shard.spawn(guarded(&wal.core, reached::run(Rc::clone(&wal.core), mark))).detach();
     }
     back_into_budget(&wal.core).await?;

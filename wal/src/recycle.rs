@@ -44,11 +44,11 @@ use crate::types::{FileSequence, Index, Location, Owner, Term};
 pub(crate) async fn run(core: Rc<Core>) {
     while core.running() {
         let Some(oldest) = candidate(&core.state(), &core.options) else {
-            core.recycler_bell.notified().await;
+            core.recycler_wakeup.notified().await;
             continue;
         };
         match recycle(&core, oldest).await {
-            Ok(()) => core.preparer_bell.notify_one(),
+            Ok(()) => core.preparer_wakeup.notify_one(),
             Err(WalError::Stopped | WalError::Poisoned(_)) => return,
             Err(WalError::Disk(error)) => core.poison(error),
             Err(error) => core.poison(std::io::Error::other(error.to_string())),
@@ -117,7 +117,7 @@ pub(crate) fn go_on_with_what_lives(core: &Core) {
         );
         core.has_gained_room();
     }
-    core.recycler_bell.notify_one();
+    core.recycler_wakeup.notify_one();
 }
 
 /// The maximum size of a log in which all files were recycled, plus room for data.
@@ -299,7 +299,7 @@ async fn declare_gone(core: &Rc<Core>, file: FileSequence) -> Result<(), WalErro
         state.declare = Some(frame);
         frame
     };
-    core.writer_bell.notify_one();
+    core.writer_wakeup.notify_one();
     core.wait_durable(frame).await
 }
 

@@ -137,7 +137,7 @@ impl Wal {
                 }
                 state.check_alive()?;
             }
-            self.core.frame_bell.notified().await;
+            self.core.frame_wakeup.notified().await;
         }
     }
 
@@ -148,7 +148,7 @@ impl Wal {
             if let Some(fenced) = self.core.state_mut().fenced.pop_front() {
                 return fenced;
             }
-            self.core.fence_bell.notified().await;
+            self.core.fence_wakeup.notified().await;
         }
     }
 
@@ -368,7 +368,7 @@ impl Wal {
     /// What was admitted before is still taken.
     pub fn hold_back(&self, who: HeldBack) {
         if std::mem::replace(&mut self.core.state_mut().held_back, who) > who {
-            self.core.room_bell.notify_all();
+            self.core.room_wakeup.notify_all();
         }
     }
 
@@ -382,13 +382,13 @@ impl Wal {
 
     /// Resolves when there may be room for data again, or when the log has ended.
     pub async fn gains_room(&self) {
-        self.core.room_bell.notified().await;
+        self.core.room_wakeup.notified().await;
     }
 
     /// Resolves when [`Self::pressure`] may have risen. There must be only one listener, the
     /// flusher.
     pub async fn pressure_may_rise(&self) {
-        self.core.pressure_bell.notified().await;
+        self.core.pressure_wakeup.notified().await;
     }
 
     /// The age of the write in flight, if it is older than a second: the disk is too slow, and
@@ -441,7 +441,7 @@ impl Wal {
                 state.stop = Stop::Asked;
             }
         }
-        self.core.ring_all();
+        self.core.notify_all();
         self.core.tasks.close().await;
     }
 }

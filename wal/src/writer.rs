@@ -34,15 +34,15 @@ pub(crate) async fn run(core: Rc<Core>) {
                 }
                 if commits.done_and_saturates(core.last_written.get(), commit) {
                     // Its listener decides whether files are kept.
-                    core.pressure_bell.notify_one();
+                    core.pressure_wakeup.notify_one();
                 }
             }
             Next::WaitUntil(deadline) => {
-                rt::either(core.writer_bell.notified(), core.shard.sleep_until(deadline)).await;
+                rt::either(core.writer_wakeup.notified(), core.shard.sleep_until(deadline)).await;
             }
-            Next::Wait => core.writer_bell.notified().await,
+            Next::Wait => core.writer_wakeup.notified().await,
             Next::Done => {
-                core.ring_all();
+                core.notify_all();
                 return;
             }
         }
@@ -205,7 +205,7 @@ async fn make_durable(
 async fn prepared(core: &Rc<Core>, frame: &Frame) -> Result<LogFile, WalError> {
     let sequence = frame.file;
     if !core.state().files.contains_key(&sequence) {
-        core.preparer_bell.notify_one();
+        core.preparer_wakeup.notify_one();
         core.wait_for(|state| state.files.contains_key(&sequence)).await?;
     }
     let state = core.state();
@@ -243,12 +243,12 @@ fn complete(core: &Rc<Core>, written: &Written, buf: Buf) -> Duration {
     }
     drop(state);
     core.last_written.set(now);
-    core.frame_bell.notify_one();
+    core.frame_wakeup.notify_one();
     if records > 0 {
-        core.mark_bell.notify_one();
+        core.mark_wakeup.notify_one();
     }
     core.change.notify_all();
-    core.recycler_bell.notify_one();
+    core.recycler_wakeup.notify_one();
     now.saturating_since(since)
 }
 

@@ -26,9 +26,9 @@ pub(super) async fn follow(inner: Rc<Inner>) {
     let slot = inner.tick / TICK_SLOTS as u32;
     let mut relief = Duration::ZERO;
     loop {
-        let bell = inner.clock.notified();
+        let notified = inner.clock.notified();
         if !inner.driver.borrow().is_ticking() {
-            bell.await;
+            notified.await;
             continue;
         }
         let slots = inner.driver.borrow().slots_to_tick();

@@ -18,9 +18,9 @@ use std::rc::Rc;
 use std::sync::{mpsc, Arc};
 use std::time::Duration;
 
-use super::bell::{self, Bell};
 use super::queues::Size;
 use super::ring::Ring;
+use super::wakeup::{self, Wakeup};
 use super::{glommio_executor, Host, IoBackend, LaunchError, Node};
 use crate::linux::background::Background;
 use crate::linux::{clock, cpus};
@@ -70,19 +70,19 @@ pub(super) fn run(spec: Spec, main: Main) {
     let made = Ring::new(spec.backend, spec.size);
     // The launcher waits for this report, so the receiver exists.
     let _ = spec.prepared.send(made.as_ref().map(drop).map_err(ToString::to_string));
-    let (Ok((ring, bell)), Ok(())) = (made, spec.go.recv()) else { return };
+    let (Ok((ring, wakeup)), Ok(())) = (made, spec.go.recv()) else { return };
     // The CPU may be outside of the cpuset or offline. An unbound shard is slower but works.
     if let Some(cpu) = spec.cpu {
         cpus::allow(&[cpu]);
     }
     match (spec.backend == IoBackend::IoUring).then(glommio_executor::create).flatten() {
-        Some(executor) => executor.run(async move { shard(spec, ring, bell, main) }),
-        None => shard(spec, ring, bell, main),
+        Some(executor) => executor.run(async move { shard(spec, ring, wakeup, main) }),
+        None => shard(spec, ring, wakeup, main),
     }
 }
 
-fn shard(spec: Spec, ring: Rc<Ring>, bell: Arc<Bell>, main: Main) {
-    let core = core(&spec, Rc::clone(&ring), bell);
+fn shard(spec: Spec, ring: Rc<Ring>, wakeup: Arc<Wakeup>, main: Main) {
+    let core = core(&spec, Rc::clone(&ring), wakeup);
     // This thread runs only this shard, and completions wake tasks outside of its polls.
     let entered = core.queue.enter();
     let shard = Shard(Rc::clone(&core));
@@ -106,11 +106,11 @@ fn shard(spec: Spec, ring: Rc<Ring>, bell: Arc<Bell>, main: Main) {
         slice_ticks: clock::ticks_in(SLICE),
         urgent_ticks: clock::ticks_in(URGENT_DELAY),
     };
-    bell::send_through(Some(Rc::clone(&ring)));
+    wakeup::send_through(Some(Rc::clone(&ring)));
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| turns.run())) {
         fail(&spec.node, spec.id, &*panic);
     }
-    bell::send_through(None);
+    wakeup::send_through(None);
     ring.repeat_wakes();
     let dropped = catch_unwind(AssertUnwindSafe(|| {
         core.queue.drop_all();
@@ -128,8 +128,8 @@ fn shard(spec: Spec, ring: Rc<Ring>, bell: Arc<Bell>, main: Main) {
 }
 
 /// Creates the shard's state, and registers it so that the node's other threads can reach it.
-fn core(spec: &Spec, ring: Rc<Ring>, bell: Arc<Bell>) -> Rc<Core> {
-    let remote = Remote::new(Box::new(move |remote| bell.wake(remote)));
+fn core(spec: &Spec, ring: Rc<Ring>, wakeup: Arc<Wakeup>) -> Rc<Core> {
+    let remote = Remote::new(Box::new(move |remote| wakeup.wake(remote)));
     let mut seed = [0; 8];
     // The seed is used only for jitter, so the clock suffices if the system has no randomness.
     if getrandom::fill(&mut seed).is_err() {

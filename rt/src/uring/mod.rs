@@ -5,7 +5,6 @@
 //! those. A panic in any task stops all shards of the process, and [`Running::join`] reports it.
 //! The broker's panic hook aborts the process before that.
 
-mod bell;
 pub(crate) mod datagrams;
 mod deferred;
 mod disk_threads;
@@ -19,6 +18,7 @@ mod operations;
 mod queues;
 mod ring;
 mod splice;
+mod wakeup;
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};

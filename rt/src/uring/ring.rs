@@ -28,12 +28,12 @@ use std::time::Duration;
 use bytes::BytesMut;
 use io_uring::{opcode, squeue, types};
 
-use super::bell::Bell;
 use super::deferred::Deferred;
 use super::disk_threads::Descriptor;
 use super::interest::Interest;
 use super::operations::{finish, outcome, FileHold, Op, Ops, Received};
 use super::queues::{Queues, Size};
+use super::wakeup::Wakeup;
 use super::IoBackend;
 use crate::epoll::Epoll;
 use crate::linux::{clock, Completion};
@@ -48,7 +48,7 @@ const CANCEL_LOOK: Duration = Duration::from_millis(1);
 const SEND_LOOK: Duration = Duration::from_millis(20);
 /// Marks the removal of the poll that has the rest of the number.
 const REMOVAL: u64 = 1 << 63;
-/// Marks a wake-up that has failed. The rest of the number is a place in [`Ring::bells`].
+/// Marks a wake-up that has failed. The rest of the number is a place in [`Ring::wakeups`].
 const FAILED_WAKE: u64 = 1 << 62;
 /// The number of completions that no operation waits for.
 const UNTRACKED: u64 = 1 << 61;
@@ -69,8 +69,8 @@ pub(crate) struct Ring {
     pub(super) has_unsubmitted_commit: Cell<bool>,
     pub(super) pending_io: crate::PendingIo,
     /// All shards that this ring has woken so far.
-    bells: RefCell<Vec<(Arc<Bell>, Arc<Remote>)>>,
-    /// Indexes into `bells`.
+    wakeups: RefCell<Vec<(Arc<Wakeup>, Arc<Remote>)>>,
+    /// Indexes into `wakeups`.
     unsubmitted_wakes: RefCell<Vec<usize>>,
     unsubmitted_sends: RefCell<Vec<Rc<Deferred>>>,
     /// The number of sends that are not complete. It is zero whenever a task runs.
@@ -82,18 +82,18 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// Creates a ring for this thread. The bell ends its sleep from any thread.
-    pub(super) fn new(backend: IoBackend, size: Size) -> io::Result<(Rc<Ring>, Arc<Bell>)> {
-        let (way, bell) = match backend {
+    /// Creates a ring for this thread. The wakeup ends its sleep from any thread.
+    pub(super) fn new(backend: IoBackend, size: Size) -> io::Result<(Rc<Ring>, Arc<Wakeup>)> {
+        let (way, wakeup) = match backend {
             IoBackend::IoUring => {
                 let queues = Queues::new(size)?;
-                let bell = Arc::new(Bell::new(queues.fd)?);
-                (Way::Uring(queues), bell)
+                let wakeup = Arc::new(Wakeup::new(queues.fd)?);
+                (Way::Uring(queues), wakeup)
             }
             IoBackend::Epoll => {
-                let bell = Arc::new(Bell::new(-1)?);
-                let rung = Arc::clone(&bell);
-                (Way::Epoll(Epoll::new(Arc::new(move || rung.write_event()))?), bell)
+                let wakeup = Arc::new(Wakeup::new(-1)?);
+                let notifier = Arc::clone(&wakeup);
+                (Way::Epoll(Epoll::new(Arc::new(move || notifier.write_event()))?), wakeup)
             }
         };
         let ring = Rc::new(Ring {
@@ -103,7 +103,7 @@ impl Ring {
             wal_device: Cell::new(None),
             has_unsubmitted_commit: Cell::new(false),
             pending_io: crate::PendingIo::default(),
-            bells: RefCell::default(),
+            wakeups: RefCell::default(),
             unsubmitted_wakes: RefCell::default(),
             unsubmitted_sends: RefCell::default(),
             sending: Cell::new(0),
@@ -111,9 +111,9 @@ impl Ring {
             completions: RefCell::default(),
         });
         // The event is never read. Each signal is a change, and a poll reports every change.
-        let interest = Rc::new(Interest::bare(&ring, Rc::new(Arc::clone(&bell)), libc::POLLIN));
+        let interest = Rc::new(Interest::bare(&ring, Rc::new(Arc::clone(&wakeup)), libc::POLLIN));
         ring.try_arm(&interest)?;
-        Ok((ring, bell))
+        Ok((ring, wakeup))
     }
 
     pub(super) fn backend(&self) -> IoBackend {
@@ -223,15 +223,15 @@ impl Ring {
 
     /// Wakes another shard when new operations are submitted, if it still sleeps and has mail then.
     /// False if this kernel cannot.
-    pub(super) fn send_wake(&self, bell: &Arc<Bell>, remote: &Arc<Remote>) -> bool {
+    pub(super) fn send_wake(&self, wakeup: &Arc<Wakeup>, remote: &Arc<Remote>) -> bool {
         if self.recent().is_none() {
             return false;
         }
-        let mut bells = self.bells.borrow_mut();
+        let mut wakeups = self.wakeups.borrow_mut();
         let place =
-            bells.iter().position(|(known, _)| Arc::ptr_eq(known, bell)).unwrap_or_else(|| {
-                bells.push((Arc::clone(bell), Arc::clone(remote)));
-                bells.len() - 1
+            wakeups.iter().position(|(known, _)| Arc::ptr_eq(known, wakeup)).unwrap_or_else(|| {
+                wakeups.push((Arc::clone(wakeup), Arc::clone(remote)));
+                wakeups.len() - 1
             });
         if !self.unsubmitted_wakes.borrow().contains(&place) {
             self.unsubmitted_wakes.borrow_mut().push(place);
@@ -303,7 +303,7 @@ impl Ring {
 
     /// For a shard that ends: its last wake-ups may not be submitted, and it would not see them fail.
     pub(super) fn repeat_wakes(&self) {
-        self.bells.borrow().iter().for_each(|(bell, _)| bell.write_event());
+        self.wakeups.borrow().iter().for_each(|(wakeup, _)| wakeup.write_event());
     }
 
     /// Whether completions are known to be there, without a system call.
@@ -374,9 +374,10 @@ impl Ring {
 
     fn queue_wakes(&self, queues: &Queues) {
         for place in self.unsubmitted_wakes.borrow_mut().drain(..) {
-            let (bell, remote) = &self.bells.borrow()[place];
+            let (wakeup, remote) = &self.wakeups.borrow()[place];
             if remote.sleeps_on_mail() {
-                let message = opcode::MsgRingData::new(types::Fd(bell.ring_fd), 0, UNTRACKED, None);
+                let message =
+                    opcode::MsgRingData::new(types::Fd(wakeup.ring_fd), 0, UNTRACKED, None);
                 let message = message.build().flags(squeue::Flags::SKIP_SUCCESS);
                 queues.push_first(message.user_data(FAILED_WAKE | place as u64));
             }
@@ -404,7 +405,7 @@ impl Ring {
                 0 => self.complete(key, result, more),
                 // The kernel was about to report an event, so the poll goes on.
                 REMOVAL if result == -libc::EALREADY => self.disarm_again(number),
-                FAILED_WAKE => self.bells.borrow()[number as usize].0.write_event(),
+                FAILED_WAKE => self.wakeups.borrow()[number as usize].0.write_event(),
                 _ => {}
             }
         }

@@ -86,39 +86,39 @@ fn senders_get_an_error_when_the_receiver_is_gone() {
 #[test]
 fn a_notification_wakes_one_or_all_waiters_and_stores_one() {
     run(1, |shard| async move {
-        let bell = Notify::new();
-        bell.notify_one();
-        bell.notify_one();
-        bell.notified().await;
-        let again = shard.timeout(Duration::from_millis(1), bell.notified()).await;
+        let notify = Notify::new();
+        notify.notify_one();
+        notify.notify_one();
+        notify.notified().await;
+        let again = shard.timeout(Duration::from_millis(1), notify.notified()).await;
         assert!(again.is_err(), "only one notification is stored");
 
         let woken = Rc::new(RefCell::new(Vec::new()));
         let mut tasks = Vec::new();
         for i in 0..4 {
-            let (bell, woken) = (bell.clone(), Rc::clone(&woken));
+            let (notify, woken) = (notify.clone(), Rc::clone(&woken));
             tasks.push(shard.spawn(async move {
-                bell.notified().await;
+                notify.notified().await;
                 woken.borrow_mut().push(i);
             }));
             settle(&shard).await;
         }
-        bell.notify_one();
-        bell.notify_one();
+        notify.notify_one();
+        notify.notify_one();
         settle(&shard).await;
         assert_eq!(*woken.borrow(), [0, 1]);
         // The chosen waiter is dropped before it runs, so the next one is notified.
-        bell.notify_one();
+        notify.notify_one();
         drop(tasks.remove(2));
         settle(&shard).await;
         assert_eq!(*woken.borrow(), [0, 1, 3]);
 
         // `notify_all` counts from the creation of the future on, so that none is lost between
         // check and wait.
-        let early = bell.notified();
-        bell.notify_all();
+        let early = notify.notified();
+        notify.notify_all();
         early.await;
-        let late = shard.timeout(Duration::from_millis(1), bell.notified()).await;
+        let late = shard.timeout(Duration::from_millis(1), notify.notified()).await;
         assert!(late.is_err(), "`notify_all` is not stored");
     });
 }

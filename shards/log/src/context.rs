@@ -71,7 +71,7 @@ pub struct LogContext {
     pub(super) dirty: RefCell<DirtyList>,
     pub(super) crowding: Rc<Crowding>,
     /// Notified when a round may be due.
-    pub(super) bell: Notify,
+    pub(super) wakeup: Notify,
     /// One round, or one switch to another disk, at a time.
     pub(super) round: Semaphore,
     pub(super) lanes: Lanes,
@@ -137,7 +137,7 @@ impl LogContext {
             stats: Cell::default(),
             corrupt_in_memory: Cell::new(0),
             dirty: RefCell::default(),
-            bell: Notify::new(),
+            wakeup: Notify::new(),
             round: Semaphore::new(1),
             lanes: Lanes::default(),
             unflushed: Unflushed::default(),
@@ -247,7 +247,7 @@ impl LogContext {
     /// Records a failed write: the flusher returns it, and the process must stop.
     pub(super) fn fail(&self, error: io::Error) {
         self.fault.borrow_mut().get_or_insert(error);
-        self.bell.notify_one();
+        self.wakeup.notify_one();
     }
 
     pub(super) fn take_fault(&self) -> Option<io::Error> {

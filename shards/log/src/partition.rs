@@ -494,11 +494,11 @@ impl PartitionInner {
         }
         if dirty.since.is_none() {
             dirty.since = Some(context.shard.now());
-            context.bell.notify_one();
+            context.wakeup.notify_one();
         }
         if context.has_enough_for_round(&dirty) || (is_prompt && !dirty.is_prompt) {
             dirty.is_prompt |= is_prompt;
-            context.bell.notify_one();
+            context.wakeup.notify_one();
         }
     }
 

@@ -56,7 +56,7 @@ pub struct Backlog {
 struct Shared {
     queue: RefCell<Queue>,
     /// Notified when the queue must be checked: appends were added or dropped.
-    bell: Notify,
+    wakeup: Notify,
     failed: RefCell<FailedBatches<GroupId>>,
     /// How many appends were made after a wait.
     appended_count: Cell<u64>,
@@ -114,7 +114,7 @@ impl Backlog {
     pub(crate) fn new(max_bytes: u64) -> Backlog {
         let queue = RefCell::new(Queue { max_bytes, ..Queue::default() });
         let (failed, appended_count, stalls, held) = Default::default();
-        let shared = Shared { queue, bell: Notify::new(), failed, appended_count, stalls, held };
+        let shared = Shared { queue, wakeup: Notify::new(), failed, appended_count, stalls, held };
         Backlog { shared: Rc::new(shared) }
     }
 
@@ -158,7 +158,7 @@ impl Backlog {
             return Err(self.noted(group, batch, sent, AppendError::Full(Full::Backlog)));
         }
         if !joins {
-            self.shared.bell.notify_one();
+            self.shared.wakeup.notify_one();
         }
         Ok(Begun::Waits(Place { receiver, backlog: Some(self.clone()) }))
     }
@@ -260,14 +260,14 @@ impl Backlog {
     /// A partition was deleted or is not led here any more: its waiting appends get their responses.
     pub(crate) fn look_again(&self) {
         if self.waiting() > 0 {
-            self.shared.bell.notify_one();
+            self.shared.wakeup.notify_one();
         }
     }
 
     /// Tries the waiting appends again whenever there may be room. Runs as long as the shard.
     pub(crate) async fn run(self, wal: Wal, groups: Groups) {
         loop {
-            let bell = self.shared.bell.notified();
+            let notified = self.shared.wakeup.notified();
             let room = wal.gains_room();
             let committed = groups.commits();
             self.take_turns();
@@ -276,9 +276,9 @@ impl Backlog {
                 (!queue.waiting.is_empty(), queue.group_is_full)
             };
             match (waits, group_is_full) {
-                (false, _) => bell.await,
-                (true, false) => drop(rt::either(bell, room).await),
-                (true, true) => drop(rt::either(bell, rt::either(room, committed)).await),
+                (false, _) => notified.await,
+                (true, false) => drop(rt::either(notified, room).await),
+                (true, true) => drop(rt::either(notified, rt::either(room, committed)).await),
             }
         }
     }

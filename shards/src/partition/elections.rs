@@ -11,22 +11,22 @@ use wal::GroupId;
 #[derive(Clone)]
 pub struct Elections {
     changed: Rc<RefCell<BTreeSet<GroupId>>>,
-    bell: Notify,
+    wakeup: Notify,
 }
 
 impl Elections {
     pub(crate) fn new() -> Elections {
-        Elections { changed: Rc::default(), bell: Notify::new() }
+        Elections { changed: Rc::default(), wakeup: Notify::new() }
     }
 
     pub(super) fn note(&self, group: GroupId) {
         self.changed.borrow_mut().insert(group);
-        self.bell.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Waits for changes and takes them. What they are, the partitions say.
     pub(crate) async fn next(&self) -> BTreeSet<GroupId> {
-        self.bell.notified().await;
+        self.wakeup.notified().await;
         std::mem::take(&mut self.changed.borrow_mut())
     }
 }

@@ -115,7 +115,7 @@ impl LogContext {
             }
         }
         if self.has_disk_for_round() {
-            self.bell.notify_one();
+            self.wakeup.notify_one();
         }
     }
 

@@ -180,12 +180,14 @@ impl Flusher {
                 continue;
             }
             let due = self.context.due_at(&self.context.dirty.borrow());
-            let bell = self.context.bell.notified();
+            let notified = self.context.wakeup.notified();
             match due {
-                None => bell.await,
-                Some(due) => match rt::either(bell, self.context.shard.sleep_until(due)).await {
-                    Either::Left(()) | Either::Right(()) => {}
-                },
+                None => notified.await,
+                Some(due) => {
+                    match rt::either(notified, self.context.shard.sleep_until(due)).await {
+                        Either::Left(()) | Either::Right(()) => {}
+                    }
+                }
             }
         }
     }
@@ -194,7 +196,7 @@ impl Flusher {
     pub fn wal_pressure(&self) {
         self.control.pressed.set(true);
         self.context.round_debt.hurry();
-        self.context.bell.notify_one();
+        self.context.wakeup.notify_one();
     }
 
     /// Whether there is nothing to write: the remaining data in the WAL does not fill a block, and
@@ -210,7 +212,7 @@ impl Flusher {
     pub(crate) fn stop(&self) {
         self.control.stopping.set(true);
         self.context.round_debt.hurry();
-        self.context.bell.notify_one();
+        self.context.wakeup.notify_one();
     }
 
     fn due(&self) -> bool {
@@ -272,7 +274,7 @@ impl Flusher {
                 if let Err(error) = flusher.flush(&partitions).await {
                     control.error.set(control.error.take().or(Some(error)));
                     context.round_debt.hurry();
-                    context.bell.notify_one();
+                    context.wakeup.notify_one();
                 }
                 context.end_lane(lane);
             };

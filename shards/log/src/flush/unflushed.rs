@@ -152,7 +152,7 @@ impl PartitionLog {
         let least_bytes = if crowd.entries() > 0 { context.entry_least_bytes() } else { 0 };
         context.unflushed.add(context.lane_of(identity), bytes.max(least_bytes));
         if context.has_disk_for_round() {
-            context.bell.notify_one();
+            context.wakeup.notify_one();
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) fn send_through(ring: Option<Rc<Ring>>) {
 }
 
 /// The two ways to one shard.
-pub(super) struct Bell {
+pub(super) struct Wakeup {
     /// The shard's ring polls it.
     event: OwnedFd,
     /// This does not keep the ring open, because a ring keeps its sockets open. After the shard's end
@@ -35,20 +35,20 @@ pub(super) struct Bell {
     pub(super) ring_fd: RawFd,
 }
 
-impl Bell {
-    pub(super) fn new(ring_fd: RawFd) -> io::Result<Bell> {
+impl Wakeup {
+    pub(super) fn new(ring_fd: RawFd) -> io::Result<Wakeup> {
         // SAFETY: no pointers; the result is checked.
         let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) };
         if fd < 0 {
             return Err(io::Error::last_os_error());
         }
         // SAFETY: freshly made and owned by nobody else.
-        Ok(Bell { event: unsafe { OwnedFd::from_raw_fd(fd) }, ring_fd })
+        Ok(Wakeup { event: unsafe { OwnedFd::from_raw_fd(fd) }, ring_fd })
     }
 
     /// Clears `remote.mail.sleeping` only if it writes to the eventfd. A message may be submitted late, so other
     /// threads must still send their own wake-up.
-    pub(super) fn wake(self: &Arc<Bell>, remote: &Arc<Remote>) {
+    pub(super) fn wake(self: &Arc<Wakeup>, remote: &Arc<Remote>) {
         let send = |ring: &Rc<Ring>| ring.send_wake(self, remote);
         let is_sent = OWN_RING.try_with(|own| own.borrow().as_ref().is_some_and(send)) == Ok(true);
         if !is_sent && remote.mail.sleeping.swap(false, Ordering::AcqRel) {
@@ -64,7 +64,7 @@ impl Bell {
     }
 }
 
-impl AsRawFd for Bell {
+impl AsRawFd for Wakeup {
     fn as_raw_fd(&self) -> RawFd {
         self.event.as_raw_fd()
     }
