@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use criterion::{Criterion, Throughput};
 use rt::uring::{launch, Options};
-use rt::{Mesh, Port, Shard, ShardId, Task};
+use rt::{Port, Shard, ShardChannels, ShardId, Task};
 
 const RING_MESSAGES: usize = 64;
 /// Longer than a shard polls before it sleeps.
@@ -48,8 +48,9 @@ fn between_two_shards(scenario: Scenario, times: u64) -> Duration {
     let running = launch(Options { shards: Some(2), cpus: None }, move |shard| {
         let slot = Arc::clone(&slot);
         async move {
-            let mesh = shard.common(|| Mesh::<Message>::new(shard.count(), RING_MESSAGES));
-            let port = mesh.join(&shard);
+            let channels =
+                shard.common(|| ShardChannels::<Message>::new(shard.count(), RING_MESSAGES));
+            let port = channels.join(&shard);
             let busy = matches!(scenario, Scenario::ThereAndBackBusy).then(|| keep_busy(&shard));
             if shard.id() == ShardId(0) {
                 let took = ask(&shard, &port, scenario, times).await;

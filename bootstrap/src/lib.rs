@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use founding::{Cluster, Peer};
-use rt::{Dir, Mesh, Shard, ShardId};
+use rt::{Dir, Shard, ShardChannels, ShardId};
 use shards::api::audit::Origin;
 use shards::config::{FlushMode, Options};
 use shards::connections::waiting::{Reason, WaitingRoom};
@@ -218,8 +218,8 @@ async fn start_in_steps(
     on_ready: Box<dyn FnOnce(Ready) + '_>,
 ) -> Result<Broker, StartError> {
     let data = shard.create_dir(&options.data_dir).await?;
-    let mesh = shard.common(|| Mesh::<Prepared>::new(shard.count(), 1));
-    let port = mesh.join(shard);
+    let channels = shard.common(|| ShardChannels::<Prepared>::new(shard.count(), 1));
+    let port = channels.join(shard);
     let (mut joined, mut waiting_room, reason) = (None, None, Reason::default());
     let (prepared, flush_cost) = if shard.id() == ShardId(0) {
         Box::pin(last_start::check_if_alone(&data, options)).await?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use chronik_rt::uring::{launch, Options};
-use chronik_rt::{File, FileOptions, Instant, ListenOptions, Mesh, Shard, ShardId};
+use chronik_rt::{File, FileOptions, Instant, ListenOptions, Shard, ShardChannels, ShardId};
 
 fn main() {
     let mut arguments = std::env::args().skip(1);
@@ -45,8 +45,8 @@ impl Life {
 }
 
 async fn soak(shard: &Shard, path: PathBuf, length: Duration) {
-    let mesh = shard.common(|| Mesh::<u64>::new(shard.count(), 16));
-    let port = mesh.join(shard);
+    let channels = shard.common(|| ShardChannels::<u64>::new(shard.count(), 16));
+    let port = channels.join(shard);
     let dir = shard.create_dir(path).await.expect("folder");
     let mut lives = Vec::new();
     let mut start = |name: &'static str| {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_rt::uring::{launch, Options};
-use chronik_rt::{Mesh, Port, Shard, ShardId};
+use chronik_rt::{Port, Shard, ShardChannels, ShardId};
 
 const ROUNDS: u32 = 5_000;
 
@@ -17,8 +17,8 @@ fn main() {
     let running = launch(options, move |shard| {
         let lines = Arc::clone(&lines);
         async move {
-            let mesh = shard.common(|| Mesh::<u64>::new(shard.count(), 64));
-            let port = mesh.join(&shard);
+            let channels = shard.common(|| ShardChannels::<u64>::new(shard.count(), 64));
+            let port = channels.join(&shard);
             if shard.id() == ShardId(0) {
                 let text = measure(&shard, &port).await;
                 lines.lock().expect("no panic").extend(text);

@@ -8,7 +8,7 @@
 //! same code in both.
 //!
 //! Futures and handles are `!Send`: they stay on one shard. The types that may cross shards are
-//! [`Mesh`], [`thread_channel`], [`RateLimiter`], [`AcceptedStream`] and `bytes::Bytes`.
+//! [`ShardChannels`], [`thread_channel`], [`RateLimiter`], [`AcceptedStream`] and `bytes::Bytes`.
 
 mod access;
 mod allocator;
@@ -25,7 +25,6 @@ mod id_map;
 mod linux;
 pub mod local;
 mod mail;
-mod mesh;
 mod mutation;
 mod net;
 mod objects;
@@ -39,6 +38,7 @@ mod ring;
 mod select;
 mod services;
 mod shard;
+mod shard_channels;
 mod short_bytes;
 pub mod signals;
 pub mod sim;
@@ -60,7 +60,6 @@ pub use id_map::IdMap;
 pub use local::channel::{bounded, channel};
 pub use local::oneshot::oneshot;
 pub use local::{Gate, GateGuard, Notify, Permit, Semaphore};
-pub use mesh::{Mesh, Port, Sender};
 pub use mutation::Mutation;
 pub use net::{AcceptedStream, ListenOptions, Listener, Stream};
 pub use objects::{AwsSigner, ObjectError, ObjectProgress, ObjectRequest, Objects};
@@ -72,6 +71,7 @@ pub use rate_limit::{throttle, Rate, RateLimiter};
 pub use select::{either, first, join_all, Either};
 pub use services::{Service, Services};
 pub use shard::{Shard, ShardId, ShardStats};
+pub use shard_channels::{Port, Sender, ShardChannels};
 pub use short_bytes::short_lived_copy;
 pub use task::Task;
 pub use time::{Instant, Sleep};

@@ -309,7 +309,7 @@ impl Shard {
     }
 
     /// The value of type `T` that all shards of this node share. The first shard that asks creates
-    /// it: `shard.common(|| Mesh::<Message>::new(shard.count(), 1024))`. When a simulated node
+    /// it: `shard.common(|| ShardChannels::<Message>::new(shard.count(), 1024))`. When a simulated node
     /// restarts, it has no common values.
     pub fn common<T: Clone + Send + 'static>(&self, make: impl FnOnce() -> T) -> T {
         let mut values = self.0.common.lock().unwrap_or_else(|poisoned| poisoned.into_inner());

@@ -1,7 +1,7 @@
 //! Channels from plain threads or other shards to a shard.
 //!
 //! Each channel has one mutex, so use them for rare events such as DNS responses, signals and results
-//! of blocking work. Between shards use a [`crate::Mesh`]. Sending wakes the receiving shard's
+//! of blocking work. Between shards use [`crate::ShardChannels`]. Sending wakes the receiving shard's
 //! thread.
 
 use std::collections::VecDeque;

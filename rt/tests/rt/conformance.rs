@@ -109,7 +109,7 @@ conform!(
     a_deferred_write_fails_later,
     datagrams_arrive_whole_with_their_sender,
     addresses_resolve_to_themselves,
-    mesh_to_itself,
+    channel_to_itself,
     thread_channels,
 );
 
@@ -695,9 +695,9 @@ async fn addresses_resolve_to_themselves(shard: Shard, _: PathBuf) {
     assert_eq!(resolved, ["[::1]:9093".parse().expect("address")]);
 }
 
-async fn mesh_to_itself(shard: Shard, _: PathBuf) {
-    let mesh = shard.common(|| chronik_rt::Mesh::<u32>::new(1, 2));
-    let port = mesh.join(&shard);
+async fn channel_to_itself(shard: Shard, _: PathBuf) {
+    let channels = shard.common(|| chronik_rt::ShardChannels::<u32>::new(1, 2));
+    let port = channels.join(&shard);
     let sender = port.sender(shard.id());
     let sending = shard.spawn(async move {
         for i in 0..10 {

@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use chronik_rt::sim::{World, WorldOptions};
 use chronik_rt::uring::{launch, LaunchError, Options};
 use chronik_rt::{
-    either, AcceptedStream, Either, FileOptions, ListenOptions, Mesh, Shard, ShardId,
+    either, AcceptedStream, Either, FileOptions, ListenOptions, Shard, ShardChannels, ShardId,
 };
 
 /// Runs `main` on each shard of one node on both backends, until all have returned.
@@ -42,8 +42,8 @@ where
 fn messages_between_all_shards_arrive_in_order() {
     const MESSAGES: u64 = 500;
     on_both(4, |shard| async move {
-        let mesh = shard.common(|| Mesh::<u64>::new(shard.count(), 8));
-        let port = mesh.join(&shard);
+        let channels = shard.common(|| ShardChannels::<u64>::new(shard.count(), 8));
+        let port = channels.join(&shard);
         let senders = (0..shard.count()).map(|to| {
             let sender = port.sender(ShardId(to));
             shard.spawn(async move {
@@ -70,8 +70,8 @@ fn messages_between_all_shards_arrive_in_order() {
 #[test]
 fn sleeping_shards_are_woken() {
     on_both(2, |shard| async move {
-        let mesh = shard.common(|| Mesh::<u32>::new(shard.count(), 2));
-        let port = mesh.join(&shard);
+        let channels = shard.common(|| ShardChannels::<u32>::new(shard.count(), 2));
+        let port = channels.join(&shard);
         let other = port.sender(ShardId(1 - shard.id().0));
         for round in 0..200 {
             if shard.id().0 == 0 {
@@ -91,8 +91,8 @@ fn sleeping_shards_are_woken() {
 #[test]
 fn memory_is_read_and_freed_on_other_shards_and_threads() {
     on_both(2, |shard| async move {
-        let mesh = shard.common(|| Mesh::<Bytes>::new(shard.count(), 64));
-        let port = mesh.join(&shard);
+        let channels = shard.common(|| ShardChannels::<Bytes>::new(shard.count(), 64));
+        let port = channels.join(&shard);
         let other = port.sender(ShardId(1 - shard.id().0));
         for round in 0..300_u32 {
             let mut buf = shard.buffer(16_384);
@@ -116,8 +116,8 @@ fn memory_is_read_and_freed_on_other_shards_and_threads() {
 fn an_accepted_connection_moves_to_another_shard() {
     on_both(2, |shard| async move {
         let address = shard.common(|| Arc::new(Mutex::new(None::<SocketAddr>)));
-        let mesh = shard.common(|| Mesh::<AcceptedStream>::new(shard.count(), 4));
-        let port = mesh.join(&shard);
+        let channels = shard.common(|| ShardChannels::<AcceptedStream>::new(shard.count(), 4));
+        let port = channels.join(&shard);
         if shard.id().0 == 0 {
             let any = "127.0.0.1:0".parse().expect("address");
             let listener = shard.listen(ListenOptions::new(any)).expect("listen");

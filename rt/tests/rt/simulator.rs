@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use chronik_rt::sim::{CrashKind, NodeId, World, WorldOptions};
-use chronik_rt::{FileOptions, ListenOptions, Mesh, Mutation, Shard, ShardId};
+use chronik_rt::{FileOptions, ListenOptions, Mutation, Shard, ShardChannels, ShardId};
 
 const DIRECT: FileOptions = FileOptions::READ_WRITE_DIRECT;
 const HOUR: Duration = Duration::from_secs(3600);
@@ -641,8 +641,8 @@ fn many_nodes_with_many_shards() {
 
 /// Sends its number to every shard of every node, through shard 0 of the other nodes.
 async fn sum_of_all(shard: Shard, node: u64, totals: &RefCell<Vec<u64>>) {
-    let mesh = shard.common(|| Mesh::<u64>::new(shard.count(), 2));
-    let port = mesh.join(&shard);
+    let channels = shard.common(|| ShardChannels::<u64>::new(shard.count(), 2));
+    let port = channels.join(&shard);
     let mine = node * 3 + u64::from(shard.id().0) + 1;
     let own: Vec<_> = (0..shard.count()).map(|to| port.sender(ShardId(to))).collect();
     if shard.id().0 == 0 {

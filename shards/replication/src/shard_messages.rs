@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rt::{Mesh, Notify, Port, Shard, ShardId};
+use rt::{Notify, Port, Shard, ShardChannels, ShardId};
 use wal::{GroupId, NodeId};
 
 use crate::frame::Notice;
@@ -112,8 +112,8 @@ impl ShardQueues {
     /// Joins the rings between the shards. [`ShardQueues::pump`] must run for each shard.
     pub(crate) fn join(shard: &Shard) -> (ShardQueues, Port<ShardMessage>) {
         let capacity = RINGS_MESSAGES / usize::from(shard.count());
-        let mesh = shard.common(|| Mesh::<ShardMessage>::new(shard.count(), capacity));
-        let port = mesh.join(shard);
+        let channels = shard.common(|| ShardChannels::<ShardMessage>::new(shard.count(), capacity));
+        let port = channels.join(shard);
         let queue = |id| ShardQueue {
             sender: port.sender(ShardId(id)),
             waiting: RefCell::default(),

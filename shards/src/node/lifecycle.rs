@@ -14,7 +14,7 @@ use metadata::META_GROUP;
 use net::LocalFuture;
 use raft::driver::DriverOptions;
 use raft::{Groups, GroupsOptions};
-use rt::{Dir, Mesh, Shard};
+use rt::{Dir, Shard, ShardChannels};
 use wal::{Damage, Owner, RecoveredReplica, Wal};
 
 use crate::api::share::create_dead_letter_topic;
@@ -86,8 +86,8 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     let nodes = Nodes::new(options.settings.node(), membership);
     let groups = Groups::new(&shard, wal.clone(), groups_options(&options, shard.count()));
     let capacity = RINGS_MESSAGES / usize::from(shard.count());
-    let mesh = shard.common(|| Mesh::<Message<Broker>>::new(shard.count(), capacity));
-    let (router, port) = Router::join(&shard, &mesh);
+    let channels = shard.common(|| ShardChannels::<Message<Broker>>::new(shard.count(), capacity));
+    let (router, port) = Router::join(&shard, &channels);
     let (controller, corruption) = match shard.id() {
         META_SHARD => {
             let replica = recovered.remove(&nodes.metadata_replicas().0);

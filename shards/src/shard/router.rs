@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rt::local::{oneshot, Notify};
-use rt::{Mesh, Shard, ShardId};
+use rt::{Shard, ShardChannels, ShardId};
 
 /// The result of a remote call, of any type.
 type Boxed = Box<dyn Any + Send>;
@@ -79,9 +79,9 @@ impl<H: Clone + 'static> Router<H> {
     /// [`Router::serve`] runs.
     pub(crate) fn join(
         shard: &Shard,
-        mesh: &Mesh<Message<H>>,
+        channels: &ShardChannels<Message<H>>,
     ) -> (Router<H>, rt::Port<Message<H>>) {
-        let port = mesh.join(shard);
+        let port = channels.join(shard);
         let outboxes = (0..shard.count())
             .map(|to| Outbox {
                 queue: RefCell::new(Vec::new()),
@@ -290,8 +290,8 @@ mod tests {
         world.add_node("n", 2, move |shard: Shard| {
             let (body, done) = (body.clone(), done.clone());
             async move {
-                let mesh = shard.common(|| Mesh::<Message<u16>>::new(2, ring));
-                let (router, port) = Router::join(&shard, &mesh);
+                let channels = shard.common(|| ShardChannels::<Message<u16>>::new(2, ring));
+                let (router, port) = Router::join(&shard, &channels);
                 let handle = shard.id().0;
                 shard.spawn(router.clone().serve(port, handle)).detach();
                 if handle == 0 {
@@ -333,8 +333,8 @@ mod tests {
     fn a_reply_arrives_whenever_its_caller_begins_to_wait() {
         let options = rt::uring::Options { shards: Some(2), cpus: Some(Vec::new()) };
         let running = rt::uring::launch(options, |shard: Shard| async move {
-            let mesh = shard.common(|| Mesh::<Message<Shard>>::new(2, 2));
-            let (router, port) = Router::join(&shard, &mesh);
+            let channels = shard.common(|| ShardChannels::<Message<Shard>>::new(2, 2));
+            let (router, port) = Router::join(&shard, &channels);
             let serving = shard.spawn(router.clone().serve(port, shard.clone()));
             if shard.id().0 == 1 {
                 return serving.await;

@@ -1,6 +1,6 @@
 //! Messages between the shards of one node: a ring for every ordered pair of shards.
 //!
-//! A [`Mesh`] is created once per node, and every shard joins it once. Sending never blocks a
+//! [`ShardChannels`] are created once per node, and every shard joins them once. Sending never blocks a
 //! thread: `try_send` fails if the ring is full, `send` waits for room. A task that receives must
 //! never await a send, because two full rings would wait for each other. A message wakes a sleeping
 //! shard, unless it is not awaited ([`Sender::try_send_waking_if`]).
@@ -24,13 +24,13 @@ use crate::task::{MailHook, Remote};
 const POPS_PER_CREDIT_ROUND: u32 = 64;
 
 /// The rings of a node; see the header of this file.
-pub struct Mesh<T> {
+pub struct ShardChannels<T> {
     shared: Arc<Shared<T>>,
 }
 
-impl<T> Clone for Mesh<T> {
+impl<T> Clone for ShardChannels<T> {
     fn clone(&self) -> Self {
-        Mesh { shared: Arc::clone(&self.shared) }
+        ShardChannels { shared: Arc::clone(&self.shared) }
     }
 }
 
@@ -55,9 +55,9 @@ struct Ends<T> {
     from: Vec<Option<Consumer<T>>>,
 }
 
-impl<T: Send + 'static> Mesh<T> {
+impl<T: Send + 'static> ShardChannels<T> {
     /// Creates the rings between `shards` shards, each for at least `capacity` messages.
-    pub fn new(shards: u16, capacity: usize) -> Mesh<T> {
+    pub fn new(shards: u16, capacity: usize) -> ShardChannels<T> {
         let n = usize::from(shards);
         let none =
             |_| Ends { to: (0..n).map(|_| None).collect(), from: (0..n).map(|_| None).collect() };
@@ -75,12 +75,12 @@ impl<T: Send + 'static> Mesh<T> {
             wants_room: (0..n).map(|_| AtomicBool::new(false)).collect(),
         };
         let seats = ends.into_iter().map(seat).collect();
-        Mesh { shared: Arc::new(Shared { shards, capacity: capacity.max(2), seats }) }
+        ShardChannels { shared: Arc::new(Shared { shards, capacity: capacity.max(2), seats }) }
     }
 
-    /// Joins a shard to the mesh.
+    /// Joins a shard to the channels.
     ///
-    /// If the shard has joined before, or if the mesh has no such shard.
+    /// If the shard has joined before, or if there is no such shard.
     pub fn join(&self, shard: &Shard) -> Port<T> {
         let inner = Rc::new(self.take_seat(shard.id(), shard.0.queue.remote()));
         shard.0.queue.add_hook(Rc::clone(&inner) as Rc<dyn MailHook>);
@@ -95,7 +95,7 @@ impl<T: Send + 'static> Mesh<T> {
         let n = usize::from(self.shared.shards);
         Inner {
             me,
-            mesh: Arc::clone(&self.shared),
+            channels: Arc::clone(&self.shared),
             to: ends.to,
             from: ends.from,
             own: RefCell::default(),
@@ -109,7 +109,7 @@ impl<T: Send + 'static> Mesh<T> {
 
 struct Inner<T> {
     me: ShardId,
-    mesh: Arc<Shared<T>>,
+    channels: Arc<Shared<T>>,
     to: Vec<Option<Producer<T>>>,
     from: Vec<Option<Consumer<T>>>,
     /// Messages of the shard to itself.
@@ -126,7 +126,7 @@ impl<T: Send> Inner<T> {
     fn has_room(&self, target: usize) -> bool {
         match &self.to[target] {
             Some(producer) => producer.has_room(),
-            None => self.own.borrow().len() < self.mesh.capacity,
+            None => self.own.borrow().len() < self.channels.capacity,
         }
     }
 
@@ -139,7 +139,7 @@ impl<T: Send> Inner<T> {
                 pushed
             }
             None => {
-                if self.own.borrow().len() >= self.mesh.capacity {
+                if self.own.borrow().len() >= self.channels.capacity {
                     return Err(value);
                 }
                 self.own.borrow_mut().push_back(value);
@@ -153,7 +153,7 @@ impl<T: Send> Inner<T> {
     /// sends itself when it joins: either this shard sees that the target has joined, or the target
     /// sees the pushed message.
     fn tell(&self, target: usize, is_awaited: Option<&AtomicBool>) {
-        let seat = &self.mesh.seats[target];
+        let seat = &self.channels.seats[target];
         let remote = seat.remote.get().or_else(|| {
             fence(Ordering::SeqCst);
             seat.remote.get()
@@ -200,7 +200,7 @@ impl<T: Send> Inner<T> {
         if target == me {
             return;
         }
-        self.mesh.seats[target].wants_room[me].store(true, Ordering::Relaxed);
+        self.channels.seats[target].wants_room[me].store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
         if self.has_room(target) {
             self.wake_sender(target);
@@ -215,7 +215,7 @@ impl<T: Send> Inner<T> {
             self.wake_sender(source);
             return;
         }
-        let seat = &self.mesh.seats[usize::from(self.me.0)];
+        let seat = &self.channels.seats[usize::from(self.me.0)];
         let wants = &seat.wants_room[source];
         if wants.load(Ordering::Relaxed) && wants.swap(false, Ordering::AcqRel) {
             self.tell(source, None);
@@ -255,7 +255,7 @@ impl<T: Send> MailHook for Inner<T> {
     }
 }
 
-/// A shard's access to a mesh.
+/// A shard's access to the channels.
 pub struct Port<T> {
     inner: Rc<Inner<T>>,
 }
@@ -264,9 +264,9 @@ impl<T: Send + 'static> Port<T> {
     /// A sender to another shard, or to this one.
     ///
     /// # Panics
-    /// If the mesh has no such shard.
+    /// If there is no such shard.
     pub fn sender(&self, target: ShardId) -> Sender<T> {
-        assert!(target.0 < self.inner.mesh.shards, "no shard {target} in this mesh");
+        assert!(target.0 < self.inner.channels.shards, "no shard {target} in this mesh");
         Sender { inner: Rc::clone(&self.inner), target: usize::from(target.0) }
     }
 
@@ -388,9 +388,9 @@ mod tests {
     }
 
     /// A shard that the test runs step by step.
-    fn seat(mesh: &Mesh<u32>, id: u16) -> (Queue, Rc<Inner<u32>>) {
+    fn seat(channels: &ShardChannels<u32>, id: u16) -> (Queue, Rc<Inner<u32>>) {
         let queue = Queue::new(Remote::new(Box::new(|remote| remote.awake())));
-        let inner = Rc::new(mesh.take_seat(ShardId(id), queue.remote()));
+        let inner = Rc::new(channels.take_seat(ShardId(id), queue.remote()));
         queue.add_hook(Rc::clone(&inner) as Rc<dyn MailHook>);
         queue.take_mail();
         (queue, inner)
@@ -398,8 +398,8 @@ mod tests {
 
     #[test]
     fn a_message_that_is_not_awaited_wakes_its_shard_only_if_the_ring_is_full() {
-        let mesh = Mesh::new(2, 2);
-        let ((_, from), (queue, to)) = (seat(&mesh, 0), seat(&mesh, 1));
+        let channels = ShardChannels::new(2, 2);
+        let ((_, from), (queue, to)) = (seat(&channels, 0), seat(&channels, 1));
         let sender = Sender { inner: from, target: 1 };
         let wakes = |is_awaited| {
             queue.take_mail();
@@ -417,8 +417,8 @@ mod tests {
     /// and asked for more.
     #[test]
     fn a_sender_asks_again_if_the_reported_room_is_already_used() {
-        let mesh = Mesh::new(2, 2);
-        let ((queue, from), (_, to)) = (seat(&mesh, 0), seat(&mesh, 1));
+        let channels = ShardChannels::new(2, 2);
+        let ((queue, from), (_, to)) = (seat(&channels, 0), seat(&channels, 1));
         for value in 0..2 {
             from.push(1, value, None).expect("room");
         }
