@@ -1,5 +1,5 @@
 //! What does a message to another shard cost? There and back while the other shard sleeps, there and
-//! back while both work, and one way in a stream that keeps the ring full.
+//! back while both work, and one way in a stream that keeps the channel full.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use criterion::{Criterion, Throughput};
 use rt::uring::{launch, Options};
 use rt::{Port, Shard, ShardChannels, ShardId, Task};
 
-const RING_MESSAGES: usize = 64;
+const CHANNEL_MESSAGES: usize = 64;
 /// Longer than a shard polls before it sleeps.
 const UNTIL_ASLEEP: Duration = Duration::from_micros(500);
 
@@ -49,7 +49,7 @@ fn between_two_shards(scenario: Scenario, times: u64) -> Duration {
         let slot = Arc::clone(&slot);
         async move {
             let channels =
-                shard.common(|| ShardChannels::<Message>::new(shard.count(), RING_MESSAGES));
+                shard.common(|| ShardChannels::<Message>::new(shard.count(), CHANNEL_MESSAGES));
             let port = channels.join(&shard);
             let busy = matches!(scenario, Scenario::ThereAndBackBusy).then(|| keep_busy(&shard));
             if shard.id() == ShardId(0) {

@@ -593,7 +593,7 @@ impl Connection {
                 None => Poll::Pending,
             })
         };
-        // Most waits are short, and watching the connection needs a poll in the ring.
+        // Most waits are short, and watching the connection needs a poll in the reactor.
         if let Ok(result) = self.shard.timeout(HANGUP_WATCH_AFTER, turn()).await {
             return result;
         }

@@ -1,10 +1,10 @@
-//! The runtime of Chronik: executors, tasks, timers, files, sockets and shard-to-shard rings.
+//! The runtime of Chronik: executors, tasks, timers, files, sockets and shard-to-shard channels.
 //!
 //! This is the only crate that uses glommio, reads a clock, draws a random number, opens a file or
 //! a socket, or starts a thread. Everything above it does so through a [`Shard`]. One set of
 //! concrete types has two backends: Linux ([`uring`], on io_uring or on epoll) and a seeded simulator
 //! ([`sim`]). Every build contains both. The backend is chosen when a shard is created, and costs the production
-//! path one predictable branch per operation. Tasks, timers, channels, rings and futures are the
+//! path one predictable branch per operation. Tasks, timers, channels and futures are the
 //! same code in both.
 //!
 //! Futures and handles are `!Send`: they stay on one shard. The types that may cross shards are

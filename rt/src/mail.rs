@@ -8,7 +8,7 @@ use crate::atomics::{fence, AtomicBool};
 
 #[derive(Default)]
 pub(crate) struct Mail {
-    /// Set after a push to the inbox or a ring, and cleared before the shard checks them.
+    /// Set after a push to the inbox or a channel, and cleared before the shard checks them.
     pub(crate) arrived: AtomicBool,
     /// Set if the shard's thread sleeps or is about to sleep. A thread that clears it must wake
     /// the shard at once.

@@ -1,10 +1,10 @@
-//! Messages between the shards of one node: a ring for every ordered pair of shards.
+//! Messages between the shards of one node: a channel, which is a ring buffer, for every ordered pair of shards.
 //!
 //! [`ShardChannels`] are created once per node, and every shard joins them once. Sending never blocks a
-//! thread: `try_send` fails if the ring is full, `send` waits for room. A task that receives must
-//! never await a send, because two full rings would wait for each other. A message wakes a sleeping
+//! thread: `try_send` fails if the channel is full, `send` waits for room. A task that receives must
+//! never await a send, because two full channels would wait for each other. A message wakes a sleeping
 //! shard, unless it is not awaited ([`Sender::try_send_waking_if`]).
-//! A busy shard checks its rings after every poll, so a message to it costs only a push.
+//! A busy shard checks its channels after every poll, so a message to it costs only a push.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ use crate::task::{MailHook, Remote};
 /// room.
 const POPS_PER_CREDIT_ROUND: u32 = 64;
 
-/// The rings of a node; see the header of this file.
+/// The channels of a node; see the header of this file.
 pub struct ShardChannels<T> {
     shared: Arc<Shared<T>>,
 }
@@ -41,12 +41,12 @@ struct Shared<T> {
 }
 
 struct Seat<T> {
-    /// The ends of the shard's rings, ordered by the number of the other shard. The shard takes
+    /// The ends of the shard's channels, ordered by the number of the other shard. The shard takes
     /// them when it joins.
     ends: Mutex<Option<Ends<T>>>,
     /// Set when the shard has joined.
     remote: OnceLock<Arc<Remote>>,
-    /// For every sending shard: whether it waits for room in its ring to this shard.
+    /// For every sending shard: whether it waits for room in its channel to this shard.
     wants_room: Vec<AtomicBool>,
 }
 
@@ -56,7 +56,7 @@ struct Ends<T> {
 }
 
 impl<T: Send + 'static> ShardChannels<T> {
-    /// Creates the rings between `shards` shards, each for at least `capacity` messages.
+    /// Creates the channels between `shards` shards, each for at least `capacity` messages.
     pub fn new(shards: u16, capacity: usize) -> ShardChannels<T> {
         let n = usize::from(shards);
         let none =
@@ -114,7 +114,7 @@ struct Inner<T> {
     from: Vec<Option<Consumer<T>>>,
     /// Messages of the shard to itself.
     own: RefCell<VecDeque<T>>,
-    /// The ring to check next. Rings take turns, so that no sender starves another.
+    /// The channel to check next. Channels take turns, so that no sender starves another.
     next: Cell<usize>,
     pops: Cell<u32>,
     receiver: RefCell<Option<Waker>>,
@@ -134,7 +134,7 @@ impl<T: Send> Inner<T> {
         match &self.to[target] {
             Some(producer) => {
                 let pushed = producer.push(value);
-                // A ring may be full of messages that have not woken its shard.
+                // A channel may be full of messages that have not woken its shard.
                 self.tell(target, is_awaited.filter(|_| pushed.is_ok()));
                 pushed
             }
@@ -149,7 +149,7 @@ impl<T: Send> Inner<T> {
         }
     }
 
-    /// Makes the target check its rings. The fence pairs with the one in the signal that a shard
+    /// Makes the target check its channels. The fence pairs with the one in the signal that a shard
     /// sends itself when it joins: either this shard sees that the target has joined, or the target
     /// sees the pushed message.
     fn tell(&self, target: usize, is_awaited: Option<&AtomicBool>) {
@@ -184,7 +184,7 @@ impl<T: Send> Inner<T> {
     }
 
     /// Called before waiting: tells all senders that wait about free room. The fence pairs with the
-    /// one in `announce`: either a sender that found the ring full sees the free room, or this
+    /// one in `announce`: either a sender that found the channel full sees the free room, or this
     /// shard sees that the sender waits.
     fn credit_all(&self) {
         fence(Ordering::SeqCst);
@@ -306,7 +306,7 @@ impl<T> Clone for Sender<T> {
 }
 
 impl<T: Send + 'static> Sender<T> {
-    /// Returns the message if the ring is full or earlier senders wait.
+    /// Returns the message if the channel is full or earlier senders wait.
     pub fn try_send(&self, value: T) -> Result<(), T> {
         self.try_send_waking_if(value, None)
     }
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_not_awaited_wakes_its_shard_only_if_the_ring_is_full() {
+    fn a_message_that_is_not_awaited_wakes_its_shard_only_if_the_channel_is_full() {
         let channels = ShardChannels::new(2, 2);
         let ((_, from), (queue, to)) = (seat(&channels, 0), seat(&channels, 1));
         let sender = Sender { inner: from, target: 1 };

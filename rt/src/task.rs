@@ -160,7 +160,7 @@ impl Remote {
     }
 }
 
-/// Called on the owning shard when mail has arrived, to check its rings.
+/// Called on the owning shard when mail has arrived, to check its channels.
 pub(crate) trait MailHook {
     fn mail(&self);
 }
@@ -243,7 +243,7 @@ impl Queue {
     }
 
     /// If mail has arrived, moves the inbox to the queue and calls the hooks, which check the
-    /// rings.
+    /// channels.
     pub(crate) fn take_mail(&self) {
         if !self.remote.mail.take() {
             return;

@@ -1,7 +1,7 @@
 //! A shard's way to the kernel where io_uring is missing or forbidden.
 //!
 //! epoll reports the readiness of sockets, and plain threads make the calls on files. Both give their
-//! results as the completions that io_uring would give, so the shard's ring (`uring/ring.rs`) and
+//! results as the completions that io_uring would give, so the shard's reactor (`uring/reactor.rs`) and
 //! everything above it are the same for both ways. This way needs no locked memory.
 //!
 //! Used only on its shard's thread.

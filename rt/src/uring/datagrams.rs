@@ -1,4 +1,4 @@
-//! UDP sockets on io_uring. As for streams, the shard's ring reports readiness, and plain system calls that
+//! UDP sockets on io_uring. As for streams, the shard's reactor reports readiness, and plain system calls that
 //! never block transfer the bytes.
 
 use std::future::poll_fn;
@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use socket2::{Domain, Protocol, SockRef, Type};
 
 use super::interest::Interest;
-use super::net::{canonical, ring};
+use super::net::{canonical, reactor};
 use crate::Shard;
 
 pub(crate) struct Socket {
@@ -34,7 +34,7 @@ impl Socket {
         let addr = socket.local_addr()?.as_socket();
         let addr = addr.ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
         let socket = Rc::new(OwnedFd::from(socket));
-        let readable = Interest::readable(ring(shard), &socket);
+        let readable = Interest::readable(reactor(shard), &socket);
         Ok(Socket { socket, readable, addr })
     }
 

@@ -16,7 +16,7 @@ use std::task::{ready, Context, Poll};
 use bytes::Bytes;
 
 use super::interest::Interest;
-use super::net::{ring, send};
+use super::net::{reactor, send};
 use crate::{Shard, Task};
 
 /// The most bytes that wait. Copying more would cost as much as the system call.
@@ -51,7 +51,7 @@ impl Deferred {
         }
         parts.iter().for_each(|part| bytes.extend_from_slice(part));
         if !self.is_queued.replace(true) {
-            ring(&self.shard).send_soon(Rc::clone(self));
+            reactor(&self.shard).send_soon(Rc::clone(self));
         }
         true
     }
@@ -139,10 +139,10 @@ mod tests {
                 .await
                 .expect("write");
             assert!(arrives(DEFERRED_MAX_BYTES + 1, long_timeout));
-            if ring(&shard).can_receive_and_send() {
+            if reactor(&shard).can_receive_and_send() {
                 stream.write_all(&mut vec![vec![2].into()]).await.expect("write");
                 assert!(!arrives(1, brief));
-                ring(&shard).turn();
+                reactor(&shard).turn();
                 assert!(arrives(1, long_timeout));
             }
         });

@@ -1,7 +1,7 @@
 //! The executor of a shard. On io_uring it runs inside a single glommio task that never ends
 //! ([`super::glommio_executor`]); control never returns to glommio.
 //!
-//! The thread sleeps in the shard's own ring ([`super::ring`]), which submits new operations, and
+//! The thread sleeps in the shard's own reactor ([`super::reactor`]), which submits new operations, and
 //! waits for completions, other threads or the next timer.
 //!
 //! A time slice limits how long tasks run before completions are checked. It ends early if a
@@ -19,7 +19,7 @@ use std::sync::{mpsc, Arc};
 use std::time::Duration;
 
 use super::queues::Size;
-use super::ring::Ring;
+use super::reactor::Reactor;
 use super::wakeup::{self, Wakeup};
 use super::{glommio_executor, Host, IoBackend, LaunchError, Node};
 use crate::linux::background::Background;
@@ -54,9 +54,9 @@ pub(super) struct Spec {
     pub(super) size: Size,
     pub(super) node: Arc<Node>,
     pub(super) common: Common,
-    /// Gets one report: whether the shard has its ring.
+    /// Gets one report: whether the shard has its reactor.
     pub(super) prepared: mpsc::Sender<Result<(), String>>,
-    /// Gets a value when all shards have their rings. Closed if one of them has failed.
+    /// Gets a value when all shards have their reactors. Closed if one of them has failed.
     pub(super) go: mpsc::Receiver<()>,
     /// Closed when the shard has started.
     pub(super) started: mpsc::Sender<()>,
@@ -67,22 +67,22 @@ pub(super) type Main = Box<dyn FnOnce(Shard) -> Pin<Box<dyn Future<Output = ()>>
 
 /// The body of a shard's thread.
 pub(super) fn run(spec: Spec, main: Main) {
-    let made = Ring::new(spec.backend, spec.size);
+    let made = Reactor::new(spec.backend, spec.size);
     // The launcher waits for this report, so the receiver exists.
     let _ = spec.prepared.send(made.as_ref().map(drop).map_err(ToString::to_string));
-    let (Ok((ring, wakeup)), Ok(())) = (made, spec.go.recv()) else { return };
+    let (Ok((reactor, wakeup)), Ok(())) = (made, spec.go.recv()) else { return };
     // The CPU may be outside of the cpuset or offline. An unbound shard is slower but works.
     if let Some(cpu) = spec.cpu {
         cpus::allow(&[cpu]);
     }
     match (spec.backend == IoBackend::IoUring).then(glommio_executor::create).flatten() {
-        Some(executor) => executor.run(async move { shard(spec, ring, wakeup, main) }),
-        None => shard(spec, ring, wakeup, main),
+        Some(executor) => executor.run(async move { shard(spec, reactor, wakeup, main) }),
+        None => shard(spec, reactor, wakeup, main),
     }
 }
 
-fn shard(spec: Spec, ring: Rc<Ring>, wakeup: Arc<Wakeup>, main: Main) {
-    let core = core(&spec, Rc::clone(&ring), wakeup);
+fn shard(spec: Spec, reactor: Rc<Reactor>, wakeup: Arc<Wakeup>, main: Main) {
+    let core = core(&spec, Rc::clone(&reactor), wakeup);
     // This thread runs only this shard, and completions wake tasks outside of its polls.
     let entered = core.queue.enter();
     let shard = Shard(Rc::clone(&core));
@@ -102,16 +102,16 @@ fn shard(spec: Spec, ring: Rc<Ring>, wakeup: Arc<Wakeup>, main: Main) {
         background: Rc::clone(&host.background),
         core: Rc::clone(&core),
         node: Arc::clone(&spec.node),
-        ring: Rc::clone(&ring),
+        reactor: Rc::clone(&reactor),
         slice_ticks: clock::ticks_in(SLICE),
         urgent_ticks: clock::ticks_in(URGENT_DELAY),
     };
-    wakeup::send_through(Some(Rc::clone(&ring)));
+    wakeup::send_through(Some(Rc::clone(&reactor)));
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| turns.run())) {
         fail(&spec.node, spec.id, &*panic);
     }
     wakeup::send_through(None);
-    ring.repeat_wakes();
+    reactor.repeat_wakes();
     let dropped = catch_unwind(AssertUnwindSafe(|| {
         core.queue.drop_all();
         drop(core.timers.borrow_mut().clear());
@@ -120,15 +120,15 @@ fn shard(spec: Spec, ring: Rc<Ring>, wakeup: Arc<Wakeup>, main: Main) {
         fail(&spec.node, spec.id, &*panic);
     }
     // The kernel still uses the memory of the last operations.
-    while ring.is_busy() {
-        ring.sleep(LAST_LOOK);
+    while reactor.is_busy() {
+        reactor.sleep(LAST_LOOK);
     }
-    ring.close();
+    reactor.close();
     drop(entered);
 }
 
 /// Creates the shard's state, and registers it so that the node's other threads can reach it.
-fn core(spec: &Spec, ring: Rc<Ring>, wakeup: Arc<Wakeup>) -> Rc<Core> {
+fn core(spec: &Spec, reactor: Rc<Reactor>, wakeup: Arc<Wakeup>) -> Rc<Core> {
     let remote = Remote::new(Box::new(move |remote| wakeup.wake(remote)));
     let mut seed = [0; 8];
     // The seed is used only for jitter, so the clock suffices if the system has no randomness.
@@ -136,8 +136,8 @@ fn core(spec: &Spec, ring: Rc<Ring>, wakeup: Arc<Wakeup>) -> Rc<Core> {
         seed = clock::now().as_nanos().to_le_bytes();
     }
     spec.node.remotes.lock().unwrap_or_else(|p| p.into_inner()).push(Arc::clone(&remote));
-    let pending_io = ring.pending_io.clone();
-    let host = Host::new(Arc::clone(&spec.node), ring);
+    let pending_io = reactor.pending_io.clone();
+    let host = Host::new(Arc::clone(&spec.node), reactor);
     Rc::new(Core {
         id: ShardId(spec.id),
         count: spec.count,
@@ -162,7 +162,7 @@ struct Loop {
     background: Rc<Background>,
     core: Rc<Core>,
     node: Arc<Node>,
-    ring: Rc<Ring>,
+    reactor: Rc<Reactor>,
     slice_ticks: u64,
     urgent_ticks: u64,
 }
@@ -171,7 +171,7 @@ impl Loop {
     /// Runs until the shard has ended.
     fn run(&self) {
         let queue = &self.core.queue;
-        self.ring.turn();
+        self.reactor.turn();
         self.fire_timers();
         let (mut start, mut polls) = (clock::ticks(), 0_u32);
         let mut polled_at = start;
@@ -193,7 +193,7 @@ impl Loop {
                 if !self.is_slice_over(start, polled_at) {
                     continue;
                 }
-                self.ring.turn();
+                self.reactor.turn();
                 self.fire_timers();
                 self.background.while_busy(queue, clock::now);
                 self.note_poll(took);
@@ -223,18 +223,21 @@ impl Loop {
 
     fn is_slice_over(&self, start: u64, now: u64) -> bool {
         now.wrapping_sub(start) > self.slice_ticks
-            || self.ring.urgent_since().is_some_and(|at| now.wrapping_sub(at) > self.urgent_ticks)
-            || (self.ring.has_unsubmitted_commit.get() && !self.core.queue.is_idle())
+            || self
+                .reactor
+                .urgent_since()
+                .is_some_and(|at| now.wrapping_sub(at) > self.urgent_ticks)
+            || (self.reactor.has_unsubmitted_commit.get() && !self.core.queue.is_idle())
     }
 
-    /// No task can run: sleeps until there is work. False if there is work before the ring was used.
+    /// No task can run: sleeps until there is work. False if there is work before the reactor was used.
     fn rest(&self) -> bool {
         self.fire_timers();
         if !self.core.queue.is_idle() {
             return false;
         }
-        if self.ring.has_completions() {
-            self.ring.turn();
+        if self.reactor.has_completions() {
+            self.reactor.turn();
             self.background.while_busy(&self.core.queue, clock::now);
             return true;
         }
@@ -244,9 +247,9 @@ impl Loop {
         let wait = next.saturating_since(now).min(pause.unwrap_or(FAR));
         let remote = self.core.queue.remote();
         if wait.is_zero() {
-            self.ring.turn();
+            self.reactor.turn();
         } else if remote.prepare_sleep() {
-            self.ring.sleep(wait);
+            self.reactor.sleep(wait);
             remote.awake();
         } else {
             return false;
@@ -257,7 +260,7 @@ impl Loop {
 
     /// Whether the shard must end and has no operations in flight.
     fn is_over(&self) -> bool {
-        (self.core.ended.get() || self.node.is_stopping()) && !self.ring.is_busy()
+        (self.core.ended.get() || self.node.is_stopping()) && !self.reactor.is_busy()
     }
 
     fn count_turn(&self) {

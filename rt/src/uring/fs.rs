@@ -1,6 +1,6 @@
 //! Files and directories on io_uring.
 //!
-//! Files are opened, read, written and synced through the shard's own ring. All other operations on
+//! Files are opened, read, written and synced through the shard's own reactor. All other operations on
 //! files and directories run on a plain thread of their disk, with the standard library.
 
 use std::ffi::CString;
@@ -131,7 +131,7 @@ impl Dir {
 
     async fn open_fd(&self, path: &Path, flags: i32) -> io::Result<OwnedFd> {
         let path = CString::new(path.as_os_str().as_bytes()).map_err(io::Error::other)?;
-        match host(&self.shard).ring().open(self.device, path, flags).await {
+        match host(&self.shard).reactor().open(self.device, path, flags).await {
             Ok(opened) => opened,
             // The shard has ended during the operation. Its outcome is unknown, so this never
             // resolves.
@@ -330,7 +330,7 @@ impl File {
     }
 
     pub(crate) fn write_at(&self, buf: Buf, position: u64) -> Receiver<io::Result<Buf>> {
-        host(&self.shard).ring().write(self.hold(), buf, position)
+        host(&self.shard).reactor().write(self.hold(), buf, position)
     }
 
     pub(crate) async fn read_at(&self, position: u64, len: usize) -> io::Result<Bytes> {
@@ -368,7 +368,7 @@ impl File {
 
     /// Reads once, at most `most` bytes, and appends them to `buf`.
     pub(crate) async fn read_more(&self, buf: Buf, position: u64, most: usize) -> io::Result<Buf> {
-        match host(&self.shard).ring().read(self.hold(), buf, position, most).await {
+        match host(&self.shard).reactor().read(self.hold(), buf, position, most).await {
             Ok(read) => read,
             // The shard has ended during the read.
             Err(_canceled) => std::future::pending().await,
@@ -376,7 +376,7 @@ impl File {
     }
 
     pub(crate) async fn sync(&self) -> io::Result<()> {
-        match host(&self.shard).ring().sync(self.hold()).await {
+        match host(&self.shard).reactor().sync(self.hold()).await {
             Ok(result) => result,
             // The shard has ended during the sync. Its outcome is unknown, so this never resolves.
             Err(_canceled) => std::future::pending().await,

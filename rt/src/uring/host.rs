@@ -1,4 +1,4 @@
-//! The io_uring backend of a shard: its clock, blocking work, and the ring for its files and
+//! The io_uring backend of a shard: its clock, blocking work, and the reactor for its files and
 //! sockets.
 
 use std::cell::Cell;
@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::ring::Ring;
+use super::reactor::Reactor;
 use super::{IoBackend, Node};
 use crate::error::BlockingError;
 use crate::linux::background::Background;
@@ -18,31 +18,33 @@ use crate::Instant;
 
 pub(crate) struct Host {
     pub(super) node: Arc<Node>,
-    ring: Rc<Ring>,
+    reactor: Rc<Reactor>,
     pub(crate) background: Rc<Background>,
     turns: Cell<u64>,
 }
 
 impl Host {
-    pub(super) fn new(node: Arc<Node>, ring: Rc<Ring>) -> Host {
-        Host { node, ring, background: Rc::default(), turns: Cell::new(0) }
+    pub(super) fn new(node: Arc<Node>, reactor: Rc<Reactor>) -> Host {
+        Host { node, reactor, background: Rc::default(), turns: Cell::new(0) }
     }
 
-    pub(super) fn ring(&self) -> &Rc<Ring> {
-        &self.ring
+    pub(super) fn reactor(&self) -> &Rc<Reactor> {
+        &self.reactor
     }
 
     pub(crate) fn io_backend(&self) -> IoBackend {
-        self.ring.backend()
+        self.reactor.backend()
     }
 
     pub(crate) fn note_wal_device(&self, device: u64) {
-        self.ring.wal_device.set(Some(device));
+        self.reactor.wal_device.set(Some(device));
     }
 
     /// What the running task writes is submitted before other tasks run.
     pub(crate) fn hurry_commit(&self) {
-        self.ring.has_unsubmitted_commit.set(self.ring.backend() == super::IoBackend::IoUring);
+        self.reactor
+            .has_unsubmitted_commit
+            .set(self.reactor.backend() == super::IoBackend::IoUring);
     }
 
     /// How often the shard's loop has checked for completions.

@@ -1,4 +1,4 @@
-//! The readiness of a socket, as the shard's ring reports it.
+//! The readiness of a socket, as the shard's reactor reports it.
 //!
 //! Sockets are polled once, edge-triggered: after a socket had nothing to read or no room to write,
 //! it is used again only when the kernel has reported a change. Used only on its shard's thread.
@@ -10,11 +10,11 @@ use std::rc::Rc;
 use std::task::{ready, Context, Poll, Waker};
 
 use super::operations::FileHold;
-use super::ring::Ring;
+use super::reactor::Reactor;
 
 /// One direction of a socket: whether a system call is likely to succeed.
 pub(super) struct Interest {
-    ring: std::rc::Weak<Ring>,
+    reactor: std::rc::Weak<Reactor>,
     pub(super) fd: FileHold,
     pub(super) mask: u32,
     pub(super) armed: Cell<Option<u64>>,
@@ -30,9 +30,9 @@ pub(super) struct Interest {
 const HUNG_UP: i32 = (libc::POLLRDHUP | libc::POLLHUP | libc::POLLERR) as i32;
 
 impl Interest {
-    pub(super) fn bare(ring: &Rc<Ring>, fd: FileHold, mask: i16) -> Interest {
+    pub(super) fn bare(reactor: &Rc<Reactor>, fd: FileHold, mask: i16) -> Interest {
         Interest {
-            ring: Rc::downgrade(ring),
+            reactor: Rc::downgrade(reactor),
             fd,
             mask: mask as u16 as u32,
             armed: Cell::new(None),
@@ -46,13 +46,13 @@ impl Interest {
 
     /// Waits for bytes to read, or for a connection to accept. A socket counts as ready until a
     /// system call has shown otherwise.
-    pub(super) fn readable(ring: &Rc<Ring>, fd: &Rc<OwnedFd>) -> Rc<Interest> {
+    pub(super) fn readable(reactor: &Rc<Reactor>, fd: &Rc<OwnedFd>) -> Rc<Interest> {
         let mask = libc::POLLIN | libc::POLLRDHUP;
-        Rc::new(Interest::bare(ring, Rc::clone(fd) as FileHold, mask))
+        Rc::new(Interest::bare(reactor, Rc::clone(fd) as FileHold, mask))
     }
 
-    pub(super) fn writable(ring: &Rc<Ring>, fd: &Rc<OwnedFd>) -> Rc<Interest> {
-        Rc::new(Interest::bare(ring, Rc::clone(fd) as FileHold, libc::POLLOUT))
+    pub(super) fn writable(reactor: &Rc<Reactor>, fd: &Rc<OwnedFd>) -> Rc<Interest> {
+        Rc::new(Interest::bare(reactor, Rc::clone(fd) as FileHold, libc::POLLOUT))
     }
 
     /// A system call has shown that the socket is not ready: wait for a change. No completion
@@ -115,9 +115,9 @@ impl Interest {
         }
         drop(waiting);
         if self.armed.get().is_none()
-            && let Some(ring) = self.ring.upgrade()
+            && let Some(reactor) = self.reactor.upgrade()
         {
-            ring.arm(self);
+            reactor.arm(self);
         }
     }
 
@@ -139,8 +139,8 @@ impl Interest {
     pub(super) fn discard(&self) {
         self.dropped.set(true);
         self.waiting.borrow_mut().clear();
-        if let (Some(key), Some(ring)) = (self.armed.get(), self.ring.upgrade()) {
-            ring.disarm(key);
+        if let (Some(key), Some(reactor)) = (self.armed.get(), self.reactor.upgrade()) {
+            reactor.disarm(key);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The backend for Linux: one thread per shard, each with its own executor and its own ring, on
+//! The backend for Linux: one thread per shard, each with its own executor and its own reactor, on
 //! io_uring or on epoll.
 //!
 //! [`launch`] creates the threads, and binds them to the CPUs of the affinity mask if they get all of
@@ -16,7 +16,7 @@ mod interest;
 pub(crate) mod net;
 mod operations;
 mod queues;
-mod ring;
+mod reactor;
 mod splice;
 mod wakeup;
 
@@ -186,7 +186,7 @@ where
     Box::new(move |shard| Box::pin(main(shard)))
 }
 
-/// Starts the shards on the first of the backends on which all of them get a ring.
+/// Starts the shards on the first of the backends on which all of them get a reactor.
 fn launch_first(
     backends: &[IoBackend],
     options: &Options,
@@ -210,7 +210,7 @@ fn launch_first(
     Ok(running)
 }
 
-/// Creates the threads and their rings. No shard runs its main future before the returned function
+/// Creates the threads and their reactors. No shard runs its main future before the returned function
 /// is called, so a failure here has had no effect.
 fn prepare(
     backend: IoBackend,

@@ -1,6 +1,6 @@
 //! Sockets on io_uring.
 //!
-//! Plain system calls that never block transfer the bytes, and the shard's ring reports when a
+//! Plain system calls that never block transfer the bytes, and the shard's reactor reports when a
 //! socket is ready for them again. Writes are vectored. A read that has to wait is made in the ring
 //! instead (Linux 6.1), so the system call that ends the shard's sleep brings the bytes too.
 //! The ring also sends deferred writes ([`super::deferred`]).
@@ -20,7 +20,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use super::deferred::Deferred;
 use super::interest::Interest;
 use super::operations::{Received, RECEIVE_MAX_BYTES};
-use super::ring::Ring;
+use super::reactor::Reactor;
 use super::splice;
 use crate::local::oneshot::Receiver;
 use crate::shard::Backend;
@@ -34,9 +34,9 @@ const SEND_BYTES_MAX: usize = 256 << 10;
 /// After a shorter send, such as a header, the next one follows at once.
 const YIELD_AFTER_BYTES: usize = 64 << 10;
 
-pub(super) fn ring(shard: &Shard) -> &Rc<Ring> {
+pub(super) fn reactor(shard: &Shard) -> &Rc<Reactor> {
     match &shard.0.backend {
-        Backend::Uring(host) => host.ring(),
+        Backend::Uring(host) => host.reactor(),
         Backend::Sim(_) => unreachable!("this leaf belongs to io_uring"),
     }
 }
@@ -64,7 +64,7 @@ impl Listener {
         let addr = socket.local_addr()?.as_socket();
         let addr = addr.ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
         let socket = Rc::new(OwnedFd::from(socket));
-        let incoming = Interest::readable(ring(shard), &socket);
+        let incoming = Interest::readable(reactor(shard), &socket);
         Ok(Listener { socket, incoming, addr })
     }
 
@@ -122,7 +122,7 @@ impl Accepted {
 }
 
 pub(crate) struct Stream {
-    ring: Rc<Ring>,
+    reactor: Rc<Reactor>,
     unread: RefCell<Unread>,
     socket: Rc<OwnedFd>,
     readable: Rc<Interest>,
@@ -167,18 +167,18 @@ impl Stream {
 
     fn new(shard: &Shard, fd: OwnedFd, peer: SocketAddr, local: SocketAddr) -> Stream {
         let socket = Rc::new(fd);
-        let readable = Interest::readable(ring(shard), &socket);
-        let writable = Interest::writable(ring(shard), &socket);
-        let (ring, deferred) = (Rc::clone(ring(shard)), Deferred::new(shard, &writable));
+        let readable = Interest::readable(reactor(shard), &socket);
+        let writable = Interest::writable(reactor(shard), &socket);
+        let (reactor, deferred) = (Rc::clone(reactor(shard)), Deferred::new(shard, &writable));
         let (unread, defers) = Default::default();
-        Stream { ring, unread, socket, readable, writable, deferred, defers, peer, local }
+        Stream { reactor, unread, socket, readable, writable, deferred, defers, peer, local }
     }
 
     fn fd(&self) -> RawFd {
         self.socket.as_raw_fd()
     }
 
-    /// Duplicates the descriptor if a poll in the ring still has it.
+    /// Duplicates the descriptor if a poll in the reactor still has it.
     pub(crate) fn detach(self) -> io::Result<Accepted> {
         let (socket, unread) = (Rc::clone(&self.socket), self.unread.take());
         let deferred = self.deferred.finish();
@@ -199,7 +199,7 @@ impl Stream {
         loop {
             let read = if self.readable.is_ready() {
                 self.read_now(buffer)
-            } else if self.ring.can_receive_and_send() {
+            } else if self.reactor.can_receive_and_send() {
                 self.read_in_ring(buffer).await
             } else {
                 poll_fn(|context| self.readable.poll_ready(context)).await?;
@@ -229,7 +229,8 @@ impl Stream {
 
     async fn read_in_ring(&self, buffer: &mut BytesMut) -> io::Result<usize> {
         let asked = (buffer.capacity() - buffer.len()).min(RECEIVE_MAX_BYTES);
-        let (key, result) = self.ring.receive(Rc::clone(&self.socket) as _, std::mem::take(buffer));
+        let (key, result) =
+            self.reactor.receive(Rc::clone(&self.socket) as _, std::mem::take(buffer));
         let mut read = RingRead { stream: self, buffer, key: Some(key), result };
         let received = (&mut read.result).await;
         read.key = None;
@@ -242,7 +243,7 @@ impl Stream {
     }
 
     pub(crate) fn defer_short_writes(&self) {
-        self.defers.set(self.ring.can_receive_and_send());
+        self.defers.set(self.reactor.can_receive_and_send());
     }
 
     pub(crate) fn limit_unsent(&self, bytes: u32) {
@@ -330,7 +331,7 @@ struct RingRead<'a> {
 
 impl Drop for RingRead<'_> {
     fn drop(&mut self) {
-        let cancel = |key| self.stream.ring.cancel_receive(key, &mut self.result);
+        let cancel = |key| self.stream.reactor.cancel_receive(key, &mut self.result);
         let Some((mut buffer, count)) = self.key.and_then(cancel) else { return };
         self.stream.unread.replace(match count {
             // The next read finds the end of the stream again.

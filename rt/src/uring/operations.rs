@@ -1,4 +1,4 @@
-//! The operations in a shard's ring: what each one owns, what it asks of the kernel, and what its
+//! The operations in a shard's reactor: what each one owns, what it asks of the kernel, and what its
 //! result means.
 //!
 //! The rules for short and interrupted transfers are here, so they are the same with io_uring and

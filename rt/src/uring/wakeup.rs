@@ -12,22 +12,22 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
-use super::ring::Ring;
+use super::reactor::Reactor;
 use crate::task::Remote;
 
 thread_local! {
-    /// The ring of the shard that runs on this thread, while it submits messages.
-    static OWN_RING: RefCell<Option<Rc<Ring>>> = const { RefCell::new(None) };
+    /// The reactor of the shard that runs on this thread, while it submits messages.
+    static OWN_REACTOR: RefCell<Option<Rc<Reactor>>> = const { RefCell::new(None) };
 }
 
-/// Sets the ring through which this thread wakes other shards.
-pub(super) fn send_through(ring: Option<Rc<Ring>>) {
-    OWN_RING.set(ring);
+/// Sets the reactor through which this thread wakes other shards.
+pub(super) fn send_through(reactor: Option<Rc<Reactor>>) {
+    OWN_REACTOR.set(reactor);
 }
 
 /// The two ways to one shard.
 pub(super) struct Wakeup {
-    /// The shard's ring polls it.
+    /// The shard's reactor polls it.
     event: OwnedFd,
     /// This does not keep the ring open, because a ring keeps its sockets open. After the shard's end
     /// a message fails, or at worst wakes another ring that has got the number. With epoll there is no
@@ -49,8 +49,9 @@ impl Wakeup {
     /// Clears `remote.mail.sleeping` only if it writes to the eventfd. A message may be submitted late, so other
     /// threads must still send their own wake-up.
     pub(super) fn wake(self: &Arc<Wakeup>, remote: &Arc<Remote>) {
-        let send = |ring: &Rc<Ring>| ring.send_wake(self, remote);
-        let is_sent = OWN_RING.try_with(|own| own.borrow().as_ref().is_some_and(send)) == Ok(true);
+        let send = |reactor: &Rc<Reactor>| reactor.send_wake(self, remote);
+        let is_sent =
+            OWN_REACTOR.try_with(|own| own.borrow().as_ref().is_some_and(send)) == Ok(true);
         if !is_sent && remote.mail.sleeping.swap(false, Ordering::AcqRel) {
             self.write_event();
         }

@@ -1,4 +1,4 @@
-//! Several shards: rings, moving connections and memory between shards, common values, stops and
+//! Several shards: channels, moving connections and memory between shards, common values, stops and
 //! panics, on both backends where possible.
 
 use std::future::Future;
@@ -37,7 +37,7 @@ where
     launch(Options { shards: Some(shards), cpus: None }, main)?.join()
 }
 
-/// More shards than the machine has cores, with rings that are usually full.
+/// More shards than the machine has cores, with channels that are usually full.
 #[test]
 fn messages_between_all_shards_arrive_in_order() {
     const MESSAGES: u64 = 500;
@@ -357,7 +357,7 @@ fn a_port_is_closed_while_a_connection_arrives() {
             let addr = listener.local_addr();
             let pause = shard.sleep(Duration::from_millis(1));
             assert!(matches!(either(listener.accept(), pause).await, Either::Right(())));
-            // The shard does not look at its ring between these two.
+            // The shard does not look at its channel between these two.
             let arrived = std::net::TcpStream::connect(addr).unwrap();
             drop(listener);
             let refused = || std::net::TcpStream::connect(addr).is_err();

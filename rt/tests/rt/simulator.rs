@@ -618,7 +618,7 @@ fn a_seed_decides_everything() {
     assert_eq!(hashes.len(), 20);
 }
 
-/// Several nodes with several shards each, with rings inside and streams between.
+/// Several nodes with several shards each, with channels inside and streams between.
 #[test]
 fn many_nodes_with_many_shards() {
     let totals = Rc::new(RefCell::new(Vec::new()));

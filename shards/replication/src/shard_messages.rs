@@ -2,8 +2,8 @@
 //!
 //! Each shard accepts connections for all shards and has groups with replicas on every node, but
 //! the heartbeats between two nodes share one connection on one shard. Messages for another shard
-//! are sent over the rings between the shards, in order. A task that receives never waits for a
-//! full ring: messages that do not fit are queued here, and beyond a limit those that may be lost
+//! are sent over the channels between the shards, in order. A task that receives never waits for a
+//! full channel: messages that do not fit are queued here, and beyond a limit those that may be lost
 //! are dropped.
 
 use std::cell::{Cell, RefCell};
@@ -23,9 +23,9 @@ use crate::network::Inner;
 use crate::peers::Peer;
 use crate::wire::Parked;
 
-/// The capacity of all rings from one shard together.
-const RINGS_MESSAGES: usize = 512;
-/// If this many messages wait for a ring, further ones that may be lost are dropped.
+/// The capacity of all channels from one shard together.
+const CHANNELS_MESSAGES: usize = 512;
+/// If this many messages wait for a channel, further ones that may be lost are dropped.
 const WAITING_MAX: usize = 4096;
 
 type StartCall = Box<dyn FnOnce(&Rc<Inner>) + Send>;
@@ -103,15 +103,15 @@ pub(crate) struct ShardQueues {
 struct ShardQueue {
     sender: rt::Sender<ShardMessage>,
     waiting: RefCell<VecDeque<ShardMessage>>,
-    /// The pump waits until the ring has room for a message.
+    /// The pump waits until the channel has room for a message.
     is_sending: Cell<bool>,
     filled: Notify,
 }
 
 impl ShardQueues {
-    /// Joins the rings between the shards. [`ShardQueues::pump`] must run for each shard.
+    /// Joins the channels between the shards. [`ShardQueues::pump`] must run for each shard.
     pub(crate) fn join(shard: &Shard) -> (ShardQueues, Port<ShardMessage>) {
-        let capacity = RINGS_MESSAGES / usize::from(shard.count());
+        let capacity = CHANNELS_MESSAGES / usize::from(shard.count());
         let channels = shard.common(|| ShardChannels::<ShardMessage>::new(shard.count(), capacity));
         let port = channels.join(shard);
         let queue = |id| ShardQueue {
@@ -150,7 +150,7 @@ impl ShardQueues {
         }
     }
 
-    /// Sends the messages for which a ring had no room, as long as the shard runs.
+    /// Sends the messages for which a channel had no room, as long as the shard runs.
     pub(crate) async fn pump(all: Rc<ShardQueues>, to: ShardId) {
         let queue = &all.queues[usize::from(to.0)];
         loop {

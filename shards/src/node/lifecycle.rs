@@ -49,8 +49,8 @@ use crate::shard::{disk_failure, expiries, Broker, META_SHARD};
 
 pub use crate::shard::start_error::StartError;
 
-/// The capacity of all rings from one shard together. Calls that wait for a ring travel as one message.
-const RINGS_MESSAGES: usize = 4096;
+/// The capacity of all channels from one shard together. Calls that wait for a channel travel as one message.
+const CHANNELS_MESSAGES: usize = 4096;
 /// A group in which nothing happens for so many ticks exchanges no heartbeats until something does.
 const REST_TICKS: usize = 10;
 
@@ -85,7 +85,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     let Start { shard, options, data, wal, mut recovered, lost, founded, membership } = start;
     let nodes = Nodes::new(options.settings.node(), membership);
     let groups = Groups::new(&shard, wal.clone(), groups_options(&options, shard.count()));
-    let capacity = RINGS_MESSAGES / usize::from(shard.count());
+    let capacity = CHANNELS_MESSAGES / usize::from(shard.count());
     let channels = shard.common(|| ShardChannels::<Message<Broker>>::new(shard.count(), capacity));
     let (router, port) = Router::join(&shard, &channels);
     let (controller, corruption) = match shard.id() {

@@ -1,14 +1,14 @@
 //! Calls between the shards of one node.
 //!
-//! A call is a closure that travels over the single-producer ring to the shard that owns the data,
+//! A call is a closure that travels over the single-producer channel to the shard that owns the data,
 //! runs there, and sends its typed result back. The synchronous part of a call (everything before
 //! its future first waits) runs in the order in which calls from one shard arrive: the order of
 //! batches depends on this.
 //!
 //! There is one instance per shard. It never blocks and never drops a call. Calls and replies wait in
-//! an outbox until the tasks that are ready have run and the ring has room, and then travel as one
+//! an outbox until the tasks that are ready have run and the channel has room, and then travel as one
 //! message. The size of an outbox is limited by the requests in flight. The
-//! receive loop never awaits a send, so two full rings cannot cause a deadlock.
+//! receive loop never awaits a send, so two full channels cannot cause a deadlock.
 //!
 //! A reply wakes its caller's shard only if the caller has begun to wait for it. A request for
 //! several shards waits for one after the other, so most of its replies wake nobody.
@@ -44,7 +44,7 @@ pub(crate) enum Message<H> {
     Cancel { id: u64 },
 }
 
-/// This shard's end of the rings to all other shards.
+/// This shard's end of the channels to all other shards.
 pub(crate) struct Router<H: Clone + 'static> {
     inner: Rc<Inner<H>>,
 }
@@ -75,7 +75,7 @@ struct Outbox<H> {
 }
 
 impl<H: Clone + 'static> Router<H> {
-    /// Joins the rings between the shards and starts to send. Calls are executed once
+    /// Joins the channels between the shards and starts to send. Calls are executed once
     /// [`Router::serve`] runs.
     pub(crate) fn join(
         shard: &Shard,
@@ -202,7 +202,7 @@ impl<H: Clone + 'static> Router<H> {
     }
 }
 
-/// Empties one outbox into its ring, in order.
+/// Empties one outbox into its channel, in order.
 async fn pump<H: Clone + 'static>(inner: Weak<Inner<H>>, to: usize) {
     loop {
         let Some(router) = inner.upgrade() else { return };
@@ -279,7 +279,7 @@ mod tests {
     use std::time::Duration;
 
     /// Two shards, each with its number as the handle; `body` runs on shard 0.
-    fn on_two_shards<F, Fut>(ring: usize, body: F)
+    fn on_two_shards<F, Fut>(capacity: usize, body: F)
     where
         F: Fn(Shard, Router<u16>) -> Fut + Clone + Send + 'static,
         Fut: Future<Output = ()> + 'static,
@@ -290,7 +290,7 @@ mod tests {
         world.add_node("n", 2, move |shard: Shard| {
             let (body, done) = (body.clone(), done.clone());
             async move {
-                let channels = shard.common(|| ShardChannels::<Message<u16>>::new(2, ring));
+                let channels = shard.common(|| ShardChannels::<Message<u16>>::new(2, capacity));
                 let (router, port) = Router::join(&shard, &channels);
                 let handle = shard.id().0;
                 shard.spawn(router.clone().serve(port, handle)).detach();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_run_in_order_through_a_full_ring_and_respond_to_their_caller() {
+    fn calls_run_in_order_through_a_full_channel_and_respond_to_their_caller() {
         on_two_shards(2, |shard, router| async move {
             let order = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
             let mut calls = Vec::new();

@@ -58,7 +58,7 @@ impl Alarms {
         self.withdraw(alarm);
     }
 
-    /// Removes the first alarm in the queue at or before `now`. [`Alarms::rings`] tells whether it
+    /// Removes the first alarm in the queue at or before `now`. [`Alarms::fire`] tells whether it
     /// is due or was postponed.
     pub(super) fn pop(&mut self, now: Instant) -> Option<AlarmKey> {
         let first = self.queue.first_entry().filter(|first| first.key().0 <= now)?;
@@ -66,7 +66,7 @@ impl Alarms {
     }
 
     /// To be called after `pop` returned `key` for this alarm. True if it is due; it is unset then.
-    pub(super) fn rings(&mut self, alarm: &mut Alarm, now: Instant, key: AlarmKey) -> bool {
+    pub(super) fn fire(&mut self, alarm: &mut Alarm, now: Instant, key: AlarmKey) -> bool {
         alarm.queued = None;
         match alarm.due {
             Some(due) if due > now => {

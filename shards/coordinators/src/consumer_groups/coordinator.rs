@@ -486,17 +486,17 @@ impl Turn<'_> {
                     Some(alarm) => Some(alarm),
                     None => self.group.member_mut(&member_id).map(|member| &mut member.session),
                 };
-                if alarm.is_some_and(|alarm| self.alarms.rings(alarm, now, key)) {
+                if alarm.is_some_and(|alarm| self.alarms.fire(alarm, now, key)) {
                     self.session_ended(&member_id);
                 }
             }
             AlarmKey::Join(_) => {
-                if self.alarms.rings(&mut self.group.join_alarm, now, key) {
+                if self.alarms.fire(&mut self.group.join_alarm, now, key) {
                     self.join_time_is_up();
                 }
             }
             AlarmKey::Sync(_) => {
-                if self.alarms.rings(&mut self.group.sync_alarm, now, key) {
+                if self.alarms.fire(&mut self.group.sync_alarm, now, key) {
                     self.sync_time_is_up();
                 }
             }

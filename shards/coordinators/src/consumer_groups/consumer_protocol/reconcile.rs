@@ -256,7 +256,7 @@ impl Turn<'_> {
         } else {
             (&mut member.rebalance, Why::RebalanceTimeout)
         };
-        if self.alarms.rings(alarm, self.now.mono, key) {
+        if self.alarms.fire(alarm, self.now.mono, key) {
             self.remove_consumer(id, why);
         }
     }

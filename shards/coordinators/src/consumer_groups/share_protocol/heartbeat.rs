@@ -217,7 +217,7 @@ impl Turn<'_> {
 
     pub(crate) fn share_alarm(&mut self, id: &Rc<str>, key: AlarmKey) {
         let member = self.group.share_group.as_mut().and_then(|it| it.members.get_mut(id));
-        if member.is_some_and(|it| self.alarms.rings(&mut it.session, self.now.mono, key)) {
+        if member.is_some_and(|it| self.alarms.fire(&mut it.session, self.now.mono, key)) {
             self.remove_share_member(id, Why::SessionTimeout);
         }
     }

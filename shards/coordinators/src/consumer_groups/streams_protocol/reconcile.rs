@@ -133,7 +133,7 @@ impl Turn<'_> {
             AlarmKey::Session(..) => (&mut member.session, Why::SessionTimeout),
             _ => (&mut member.rebalance, Why::RebalanceTimeout),
         };
-        if self.alarms.rings(alarm, self.now.mono, key) {
+        if self.alarms.fire(alarm, self.now.mono, key) {
             self.remove_streams_member(id, why);
         }
     }

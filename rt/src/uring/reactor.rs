@@ -1,4 +1,4 @@
-//! The shard's ring, which every produce and fetch uses.
+//! The shard's reactor, which every produce and fetch uses.
 //!
 //! Owns all operations of a shard: opening, reading, writing and syncing files, the readiness of
 //! sockets, reads that wait for them, and deferred writes to them. They reach the kernel in one of two
@@ -48,7 +48,7 @@ const CANCEL_LOOK: Duration = Duration::from_millis(1);
 const SEND_LOOK: Duration = Duration::from_millis(20);
 /// Marks the removal of the poll that has the rest of the number.
 const REMOVAL: u64 = 1 << 63;
-/// Marks a wake-up that has failed. The rest of the number is a place in [`Ring::wakeups`].
+/// Marks a wake-up that has failed. The rest of the number is a place in [`Reactor::wakeups`].
 const FAILED_WAKE: u64 = 1 << 62;
 /// The number of completions that no operation waits for.
 const UNTRACKED: u64 = 1 << 61;
@@ -59,7 +59,7 @@ enum Way {
     Epoll(Epoll),
 }
 
-pub(crate) struct Ring {
+pub(crate) struct Reactor {
     way: Way,
     ops: RefCell<Ops>,
     /// The number of operations on files that are not complete.
@@ -68,7 +68,7 @@ pub(crate) struct Ring {
     pub(super) wal_device: Cell<Option<u64>>,
     pub(super) has_unsubmitted_commit: Cell<bool>,
     pub(super) pending_io: crate::PendingIo,
-    /// All shards that this ring has woken so far.
+    /// All shards that this reactor has woken so far.
     wakeups: RefCell<Vec<(Arc<Wakeup>, Arc<Remote>)>>,
     /// Indexes into `wakeups`.
     unsubmitted_wakes: RefCell<Vec<usize>>,
@@ -81,9 +81,9 @@ pub(crate) struct Ring {
     completions: RefCell<Vec<Completion>>,
 }
 
-impl Ring {
-    /// Creates a ring for this thread. The wakeup ends its sleep from any thread.
-    pub(super) fn new(backend: IoBackend, size: Size) -> io::Result<(Rc<Ring>, Arc<Wakeup>)> {
+impl Reactor {
+    /// Creates a reactor for this thread. The wakeup ends its sleep from any thread.
+    pub(super) fn new(backend: IoBackend, size: Size) -> io::Result<(Rc<Reactor>, Arc<Wakeup>)> {
         let (way, wakeup) = match backend {
             IoBackend::IoUring => {
                 let queues = Queues::new(size)?;
@@ -96,7 +96,7 @@ impl Ring {
                 (Way::Epoll(Epoll::new(Arc::new(move || notifier.write_event()))?), wakeup)
             }
         };
-        let ring = Rc::new(Ring {
+        let reactor = Rc::new(Reactor {
             way,
             ops: RefCell::default(),
             busy: Cell::new(0),
@@ -111,9 +111,10 @@ impl Ring {
             completions: RefCell::default(),
         });
         // The event is never read. Each signal is a change, and a poll reports every change.
-        let interest = Rc::new(Interest::bare(&ring, Rc::new(Arc::clone(&wakeup)), libc::POLLIN));
-        ring.try_arm(&interest)?;
-        Ok((ring, wakeup))
+        let interest =
+            Rc::new(Interest::bare(&reactor, Rc::new(Arc::clone(&wakeup)), libc::POLLIN));
+        reactor.try_arm(&interest)?;
+        Ok((reactor, wakeup))
     }
 
     pub(super) fn backend(&self) -> IoBackend {
@@ -179,7 +180,7 @@ impl Ring {
         receiver
     }
 
-    /// Whether [`Ring::receive`] and [`Ring::send_soon`] may be used.
+    /// Whether [`Reactor::receive`] and [`Reactor::send_soon`] may be used.
     pub(super) fn can_receive_and_send(&self) -> bool {
         self.recent().is_some()
     }
@@ -194,7 +195,7 @@ impl Ring {
     }
 
     /// Waits for bytes of an empty socket, and appends them to the buffer, up to its capacity. Also
-    /// returns the number of the operation, for [`Ring::cancel_receive`].
+    /// returns the number of the operation, for [`Reactor::cancel_receive`].
     pub(super) fn receive(&self, socket: FileHold, buffer: BytesMut) -> (u64, Receiver<Received>) {
         let (sender, receiver) = oneshot();
         (self.submit(Op::Receive { socket, buffer, sender }), receiver)
@@ -320,7 +321,7 @@ impl Ring {
         self.exchange(Some(wait));
     }
 
-    /// Closes the ring. No operation on a file may be in flight. Sockets that were kept open for
+    /// Closes the reactor. No operation on a file may be in flight. Sockets that were kept open for
     /// their polls are closed.
     pub(super) fn close(&self) {
         if let Way::Uring(queues) = &self.way {
@@ -505,7 +506,7 @@ impl Ring {
     }
 }
 
-/// Without its ring, a shard cannot know what is durable, so the process stops.
+/// Without its reactor, a shard cannot know what is durable, so the process stops.
 fn fail(error: &io::Error) -> ! {
     panic!("the shard cannot wait for the kernel: {error}");
 }
