@@ -1,4 +1,4 @@
-//! See `connection` in `tests/decoders/worlds.rs`.
+//! See `connection` in `tests/decoders/simulated.rs`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::worlds::connection(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::simulated::connection(bytes));

@@ -1,4 +1,4 @@
-//! See `directory` in `tests/decoders/worlds.rs`.
+//! See `directory` in `tests/decoders/simulated.rs`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::worlds::directory(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::simulated::directory(bytes));

@@ -1,4 +1,4 @@
-//! See `replay` in `tests/decoders/worlds.rs`.
+//! See `replay` in `tests/decoders/simulated.rs`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::worlds::replay(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::simulated::replay(bytes));

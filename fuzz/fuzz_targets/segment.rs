@@ -1,4 +1,4 @@
-//! See `segment` in `tests/decoders/worlds.rs`.
+//! See `segment` in `tests/decoders/simulated.rs`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::worlds::segment(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::simulated::segment(bytes));

@@ -1,6 +1,6 @@
 //! Deliberate faults of the broker, which the checks in the simulator must find.
 //!
-//! A mutation is a switch of the simulated world. On io_uring `Shard::is_mutated` is always false, so
+//! A mutation is a switch of the simulation. On io_uring `Shard::is_mutated` is always false, so
 //! the shipped code contains the test's hooks but never uses them.
 
 macro_rules! mutations {

@@ -290,7 +290,7 @@ impl Shard {
     }
 
     /// The addresses of a host name. In the simulator these are the names of nodes, and the names
-    /// that [`crate::sim::World::set_name`] defines.
+    /// that [`crate::sim::Simulation::set_name`] defines.
     pub async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         match &self.0.backend {
             Backend::Uring(uring) => uring.resolve(host, port).await,
@@ -300,7 +300,7 @@ impl Shard {
 
     /// The service records (SRV) of a name, from `server` or from those of the system, which also complete a name
     /// without a dot at its end. With `server`, addresses take the place of the hosts' names. In the simulator
-    /// [`crate::sim::World::set_services`] defines them.
+    /// [`crate::sim::Simulation::set_services`] defines them.
     pub async fn services(&self, name: &str, server: Option<SocketAddr>) -> io::Result<Services> {
         match &self.0.backend {
             Backend::Uring(uring) => uring.services(name, server).await,

@@ -1,6 +1,6 @@
 //! Monotonic time of a shard, and its timers.
 //!
-//! [`Instant`] counts nanoseconds since the process (or the simulated world) began, and can be
+//! [`Instant`] counts nanoseconds since the process (or the simulation) began, and can be
 //! compared between shards of one process. The timers of a shard are in one ordered queue. Equal
 //! deadlines fire in the order of their registration, on which the simulator relies. A [`Sleep`]
 //! enters the queue at its first poll and leaves it when dropped.

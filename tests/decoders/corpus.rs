@@ -27,7 +27,7 @@ use shards::partition::producers::{BatchInfo, Expiry, ProducerStates};
 use uuid::Uuid;
 use wal::{GroupId, Index, Term, Wal};
 
-use crate::entries::worlds::{self, FILES, REACHED_BYTES, WAL_OPTIONS};
+use crate::entries::simulated::{self, FILES, REACHED_BYTES, WAL_OPTIONS};
 
 /// (decoder, name, bytes)
 pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
@@ -368,7 +368,7 @@ fn directory() -> Vec<(&'static str, &'static str, Vec<u8>)> {
         bootstrap::Identity::load_or_create(&shard, &data, 1, node).await.expect("an identity");
         wal::probe::probe(&shard, &data).await.expect("a result");
         let mut seeds = Vec::new();
-        let opened = Wal::open(&shard, data.clone(), WAL_OPTIONS, worlds::IDENTITY).await;
+        let opened = Wal::open(&shard, data.clone(), WAL_OPTIONS, simulated::IDENTITY).await;
         opened.expect("a log").0.stop().await;
         for (which, name) in FILES.into_iter().enumerate() {
             let content = data.read(name).await.expect("a file");

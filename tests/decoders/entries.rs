@@ -32,8 +32,8 @@ use wal::{FrameNumber, Index, Scan, Step};
 pub mod formats;
 #[path = "logins.rs"]
 pub mod logins;
-#[path = "worlds.rs"]
-pub mod worlds;
+#[path = "simulated.rs"]
+pub mod simulated;
 
 pub type Decoder = fn(&[u8]);
 
@@ -57,10 +57,10 @@ pub const DECODERS: &[(&str, Decoder)] = &[
     ("telemetry", telemetry),
     ("object", object),
     ("point", point),
-    ("directory", worlds::directory),
-    ("segment", worlds::segment),
-    ("replay", worlds::replay),
-    ("connection", worlds::connection),
+    ("directory", simulated::directory),
+    ("segment", simulated::segment),
+    ("replay", simulated::replay),
+    ("connection", simulated::connection),
     ("login", logins::login),
     ("key_set", logins::key_set),
     ("kerberos_rules", logins::kerberos_rules),

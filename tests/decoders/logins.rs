@@ -11,7 +11,7 @@ pub const KEY_SET: &[u8] = br#"{"keys":[{"kty":"RSA","kid":"k","n":"AQAB","e":"A
 
 /// The bytes of a connection to a listener with all SASL mechanisms.
 pub fn login(bytes: &[u8]) {
-    super::worlds::converse(bytes, || {
+    super::simulated::converse(bytes, || {
         let keys = Reloadable::new(KeySet::parse(KEY_SET).expect("a key set"));
         let issuer = Some(Issuer {
             name: "idp".into(),

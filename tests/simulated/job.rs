@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{NodeId, World};
+use rt::sim::{NodeId, Simulation};
 use rt::Shard;
 
 pub struct Job<T> {
@@ -15,11 +15,15 @@ pub struct Job<T> {
 }
 
 impl<T: 'static> Job<T> {
-    /// The task begins when the world runs.
-    pub fn start(world: &World, name: &str, task: impl AsyncFnOnce(Shard) -> T + 'static) -> Self {
+    /// The task begins when the simulation runs.
+    pub fn start(
+        sim: &Simulation,
+        name: &str,
+        task: impl AsyncFnOnce(Shard) -> T + 'static,
+    ) -> Self {
         let (task, result) = (Cell::new(Some(task)), Rc::new(RefCell::new(None)));
         let slot = result.clone();
-        let node = world.add_node(name, 1, move |shard| {
+        let node = sim.add_node(name, 1, move |shard| {
             let (task, slot) = (task.take().expect("a job starts once"), slot.clone());
             async move { drop(slot.replace(Some(task(shard).await))) }
         });
@@ -35,10 +39,10 @@ impl<T: 'static> Job<T> {
         self.result.take()
     }
 
-    /// Runs the world until the task ends, which must be within the limit.
+    /// Runs the simulation until the task ends, which must be within the limit.
     #[track_caller]
-    pub fn finish(self, world: &World, limit: Duration) -> T {
-        world.run_until(|_| self.is_done(), limit);
+    pub fn finish(self, sim: &Simulation, limit: Duration) -> T {
+        sim.run_until(|_| self.is_done(), limit);
         self.take().expect("STUCK: a client waits for ever")
     }
 }

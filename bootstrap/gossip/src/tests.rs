@@ -8,7 +8,7 @@ use bytes::BufMut;
 use foca::{Codec as _, Header, Message, State};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use rt::{Instant, Shard};
 use uuid::Uuid;
 use wal::NodeId;
@@ -148,12 +148,12 @@ fn a_node_that_comes_and_goes_is_forgotten_once() {
 #[test]
 fn a_flood_does_not_hold_up_the_shard() {
     const FLOOD: u32 = 200;
-    let world = World::new(1, WorldOptions::default());
+    let sim = Simulation::new(1, SimOptions::default());
     // How often another task had run when each node was found.
     let turns = Rc::new(RefCell::new(Vec::new()));
     let seen = turns.clone();
-    world.add_node("node1", 1, move |shard| flooded(shard, seen.clone()));
-    world.add_node("node2", 1, |shard| async move {
+    sim.add_node("node1", 1, move |shard| flooded(shard, seen.clone()));
+    sim.add_node("node2", 1, |shard| async move {
         let socket = shard.datagrams(([0; 4], 7946).into()).expect("a free port");
         let target = shard.resolve("node1", 7946).await.expect("its name")[0];
         for sender in 100..100 + FLOOD {
@@ -163,7 +163,7 @@ fn a_flood_does_not_hold_up_the_shard() {
         }
         std::future::pending().await
     });
-    world.run_for(Duration::from_secs(2));
+    sim.run_for(Duration::from_secs(2));
     let turns = turns.borrow();
     // Nobody responds for them, so they are lost later.
     assert!(turns.len() >= FLOOD as usize, "{} were found", turns.len());

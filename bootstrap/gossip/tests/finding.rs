@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_gossip::{run, Member, Options, Timing, View};
-use rt::sim::{for_seeds, CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{for_seeds, CrashKind, NodeId, SimOptions, Simulation};
 use uuid::Uuid;
 
 const PORT: u16 = 7946;
@@ -22,7 +22,7 @@ type Found = Rc<RefCell<BTreeMap<usize, BTreeSet<usize>>>>;
 type Silent = Rc<RefCell<BTreeMap<usize, bool>>>;
 
 struct Ground {
-    world: World,
+    sim: Simulation,
     nodes: Vec<NodeId>,
     found: Found,
     silent: Silent,
@@ -36,14 +36,14 @@ impl Ground {
         loss: u32,
         key: impl Fn(usize) -> Option<&'static str>,
     ) -> Ground {
-        let world = World::new(
+        let sim = Simulation::new(
             seed,
-            WorldOptions { datagram_loss_per_million: loss, ..Default::default() },
+            SimOptions { datagram_loss_per_million: loss, ..Default::default() },
         );
         let (found, silent) = (Found::default(), Silent::default());
         let add = |node: usize| {
             let (found, silent, key) = (found.clone(), silent.clone(), key(node));
-            world.add_node(&format!("node{node}"), 1, move |shard| {
+            sim.add_node(&format!("node{node}"), 1, move |shard| {
                 let (found, silent) = (found.clone(), silent.clone());
                 async move {
                     let socket = shard.datagrams(([0; 4], PORT).into()).expect("a free port");
@@ -68,7 +68,7 @@ impl Ground {
             })
         };
         let nodes = (1..=nodes).map(add).collect();
-        Ground { world, nodes, found, silent }
+        Ground { sim, nodes, found, silent }
     }
 
     fn node(&self, node: usize) -> NodeId {
@@ -85,15 +85,15 @@ impl Ground {
     }
 
     fn await_group(&self, group: &[usize], limit: Duration) {
-        let reached = self.world.run_until(|_| self.is_group(group), limit);
+        let reached = self.sim.run_until(|_| self.is_group(group), limit);
         assert!(reached, "after {limit:?}, not {group:?} but {:?}", self.found.borrow());
     }
 
     /// Cuts all links between two groups, or heals all.
     fn cut(&self, some: &[usize], others: &[usize]) {
         for (one, other) in some.iter().flat_map(|one| others.iter().map(move |it| (*one, *it))) {
-            self.world.block_link(self.node(one), self.node(other));
-            self.world.block_link(self.node(other), self.node(one));
+            self.sim.block_link(self.node(one), self.node(other));
+            self.sim.block_link(self.node(other), self.node(one));
         }
     }
 }
@@ -108,14 +108,14 @@ fn a_node_that_is_gone_is_noticed_in_time() {
         let all: Vec<usize> = (1..=if seed % 2 == 0 { 3 } else { 5 }).collect();
         let ground = Ground::new(seed, all.len(), 0, |_| Some("a key that all have"));
         ground.await_group(&all, seconds(1));
-        ground.world.run_for(Duration::from_millis(ground.world.random() % 3_000));
+        ground.sim.run_for(Duration::from_millis(ground.sim.random() % 3_000));
         // Also the one that all others were told.
         let victim = 1 + seed as usize % all.len();
         let left: Vec<usize> = all.iter().copied().filter(|node| *node != victim).collect();
-        ground.world.crash(ground.node(victim), CrashKind::PowerCut);
+        ground.sim.crash(ground.node(victim), CrashKind::PowerCut);
         ground.await_group(&left, NOTICE);
-        ground.world.run_for(Duration::from_millis(ground.world.random() % 3_000));
-        ground.world.restart(ground.node(victim));
+        ground.sim.run_for(Duration::from_millis(ground.sim.random() % 3_000));
+        ground.sim.restart(ground.node(victim));
         ground.await_group(&all, seconds(2));
     });
 }
@@ -125,7 +125,7 @@ fn lost_datagrams_hide_nobody_for_long() {
     for_seeds(REPLAY, 2, |seed| {
         let ground = Ground::new(seed, 5, 100_000, |_| None);
         ground.await_group(&[1, 2, 3, 4, 5], seconds(5));
-        ground.world.run_for(seconds(60));
+        ground.sim.run_for(seconds(60));
         ground.await_group(&[1, 2, 3, 4, 5], seconds(5));
     });
 }
@@ -138,8 +138,8 @@ fn two_halves_of_a_cut_network_find_each_other_again() {
         ground.cut(&[1, 2], &[3, 4, 5]);
         ground.await_group(&[1, 2], seconds(3));
         ground.await_group(&[3, 4, 5], seconds(3));
-        ground.world.run_for(seconds(ground.world.random() % 100));
-        ground.world.heal_all();
+        ground.sim.run_for(seconds(ground.sim.random() % 100));
+        ground.sim.heal_all();
         ground.await_group(&[1, 2, 3, 4, 5], seconds(5));
     });
 }
@@ -151,7 +151,7 @@ fn nodes_that_do_not_reach_each_other_do_not_lose_each_other() {
         let ground = Ground::new(seed, 3, 0, |_| None);
         ground.await_group(&[1, 2, 3], seconds(1));
         ground.cut(&[2], &[3]);
-        let lost = ground.world.run_until(|_| !ground.is_group(&[1, 2, 3]), seconds(60));
+        let lost = ground.sim.run_until(|_| !ground.is_group(&[1, 2, 3]), seconds(60));
         assert!(!lost, "{:?}", ground.found.borrow());
     });
 }
@@ -161,12 +161,12 @@ fn nodes_that_do_not_reach_each_other_do_not_lose_each_other() {
 fn an_address_at_which_nobody_responds_is_named() {
     let ground = Ground::new(1, 3, 0, |_| None);
     ground.cut(&[1], &[2, 3]);
-    ground.world.run_for(seconds(10));
+    ground.sim.run_for(seconds(10));
     assert!(ground.found.borrow().values().all(BTreeSet::is_empty), "2 and 3 know only 1");
     assert_eq!(*ground.silent.borrow(), BTreeMap::from([(1, false)]), "1 has found itself there");
-    ground.world.heal_all();
+    ground.sim.heal_all();
     ground.await_group(&[1, 2, 3], seconds(2));
-    ground.world.run_for(seconds(2));
+    ground.sim.run_for(seconds(2));
     assert!(ground.silent.borrow().values().all(|is_silent| !is_silent));
 }
 
@@ -175,7 +175,7 @@ fn a_node_without_the_key_finds_nobody() {
     for other in [None, Some("a key of its own")] {
         let ground = Ground::new(1, 4, 0, |node| if node == 4 { other } else { Some("the key") });
         ground.await_group(&[1, 2, 3], seconds(1));
-        ground.world.run_for(seconds(10));
+        ground.sim.run_for(seconds(10));
         assert!(ground.is_group(&[1, 2, 3]), "{:?}", ground.found.borrow());
     }
 }
@@ -185,10 +185,10 @@ fn a_node_whose_clock_has_gone_back_is_found_again() {
     for (key, limit) in [(None, 5), (Some("the key"), 15)] {
         let ground = Ground::new(1, 3, 0, |_| key);
         ground.await_group(&[1, 2, 3], seconds(1));
-        ground.world.crash(ground.node(2), CrashKind::Kill);
-        ground.world.jump_wall_clock(ground.node(2), -HOUR_MS);
-        ground.world.run_for(seconds(1));
-        ground.world.restart(ground.node(2));
+        ground.sim.crash(ground.node(2), CrashKind::Kill);
+        ground.sim.jump_wall_clock(ground.node(2), -HOUR_MS);
+        ground.sim.run_for(seconds(1));
+        ground.sim.restart(ground.node(2));
         ground.await_group(&[1, 2, 3], seconds(limit));
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rt::disk::{Class, Disk};
-use rt::sim::{CpuModel, CpuUse, DeviceModel, NodeId, World, WorldOptions};
+use rt::sim::{CpuModel, CpuUse, DeviceModel, NodeId, SimOptions, Simulation};
 use rt::{Instant, ShardId};
 use shards::config::Options;
 use shards::Broker;
@@ -47,7 +47,7 @@ pub(crate) struct Outcome {
 }
 
 struct Node {
-    world: World,
+    sim: Simulation,
     id: NodeId,
     brokers: Rc<RefCell<BTreeMap<ShardId, Broker>>>,
     acknowledged: Rc<Cell<u64>>,
@@ -57,8 +57,8 @@ struct Node {
 pub(crate) fn run(host: Host, load: Load, batches: u64) -> Outcome {
     let node = Node::start(host, load);
     let totals_after = |batches| {
-        let is_done = |_: &World| node.acknowledged.get() >= batches;
-        assert!(node.world.run_until(is_done, Duration::from_secs(3600)), "the load has stopped");
+        let is_done = |_: &Simulation| node.acknowledged.get() >= batches;
+        assert!(node.sim.run_until(is_done, Duration::from_secs(3600)), "the load has stopped");
         node.totals()
     };
     let (before, after) = (totals_after(batches), totals_after(2 * batches));
@@ -78,25 +78,25 @@ pub(crate) fn run(host: Host, load: Load, batches: u64) -> Outcome {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // The shards' CPU models refer to their brokers, and these to the world.
+        // The shards' CPU models refer to their brokers, and these to the simulation.
         self.brokers.take();
     }
 }
 
 impl Node {
     fn start(host: Host, load: Load) -> Node {
-        let options = WorldOptions {
+        let options = SimOptions {
             disk_bytes: 4 << 40,
             net_fragment: false,
             net_delay_ns: (20_000, 30_000),
-            ..WorldOptions::default()
+            ..SimOptions::default()
         };
-        let world = World::new(1, options);
+        let sim = Simulation::new(1, options);
         let brokers = Rc::<RefCell<BTreeMap<ShardId, Broker>>>::default();
         let (started, options) = (brokers.clone(), Arc::new(options_for(host)));
         let paths = [std::slice::from_ref(&options.data_dir), &options.more_data_dirs].concat();
         let address = options.kafka_port;
-        let id = world.add_node("broker", host.shards, move |shard| {
+        let id = sim.add_node("broker", host.shards, move |shard| {
             let (started, options) = (started.clone(), options.clone());
             async move {
                 let broker = bootstrap::start(&shard, &options, |_| {}).await;
@@ -104,23 +104,23 @@ impl Node {
                 std::future::pending().await
             }
         });
-        let address = SocketAddr::new(world.address(id), address);
+        let address = SocketAddr::new(sim.address(id), address);
         for path in paths {
-            world.disk_at(id, path).set_model(DeviceModel::DATACENTRE_NVME);
+            sim.disk_at(id, path).set_model(DeviceModel::DATACENTRE_NVME);
         }
-        world.run_for(Duration::from_secs(30));
+        sim.run_for(Duration::from_secs(30));
 
         let batch_bytes = load.batch().len() as f64;
         let (shards, each) = (brokers.clone(), BATCH + REQUEST / load.batches);
-        world.set_cpu(id, CPU, move |shard| {
+        sim.set_cpu(id, CPU, move |shard| {
             each.mul_f64(shards.borrow()[&shard].stats().bytes_in() as f64 / batch_bytes)
         });
         let acknowledged = Rc::new(Cell::new(0));
         let count = acknowledged.clone();
         let clients =
-            world.add_node("clients", 1, move |shard| load.run(shard, address, count.clone()));
-        world.set_cpu(clients, CpuModel::default(), |_| Duration::ZERO);
-        Node { world, id, brokers, acknowledged }
+            sim.add_node("clients", 1, move |shard| load.run(shard, address, count.clone()));
+        sim.set_cpu(clients, CpuModel::default(), |_| Duration::ZERO);
+        Node { sim, id, brokers, acknowledged }
     }
 
     fn totals(&self) -> Outcome {
@@ -129,9 +129,9 @@ impl Node {
             [Class::Commit, Class::Flush, Class::Maintenance].map(|class| disk.stats(class).bytes)
         };
         Outcome {
-            time: self.world.now() - Instant::ZERO,
+            time: self.sim.now() - Instant::ZERO,
             batches: self.acknowledged.get(),
-            cpu: self.world.cpu_use(self.id),
+            cpu: self.sim.cpu_use(self.id),
             written_bytes: Disk::all(brokers[&ShardId(0)].shard()).iter().flat_map(written).sum(),
             frames: brokers.values().map(|broker| broker.wal().stats().frames).sum(),
         }

@@ -25,7 +25,7 @@ use chronik_raft::{
     EntryKind, Groups, GroupsOptions, Leadership, Machine, Outbound, Payload, PayloadRead,
     Proposal, Staged, Staging, Wanted, STAGED_HEAD_MIN_BYTES,
 };
-use rt::sim::{CrashKind, DiskFaults, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, DiskFaults, NodeId, SimOptions, Simulation};
 use rt::{Mutation, Shard, ShardId};
 use wal::{
     Flush, GroupId, Identity, Index, Location, Owner, Pointer, RecoveredReplica, ReplicaId, Term,
@@ -379,11 +379,11 @@ struct Ran {
 }
 
 /// Starts three nodes, and the model that checks them.
-fn cluster(seed: u64, mutation: Option<Mutation>) -> (World, Vec<NodeId>, Rc<RefCell<Model>>) {
+fn cluster(seed: u64, mutation: Option<Mutation>) -> (Simulation, Vec<NodeId>, Rc<RefCell<Model>>) {
     let disk = DiskFaults { sync_ns: (1_000_000, 60_000_000), ..DiskFaults::default() };
-    let world = World::new(seed, WorldOptions { disk, ..WorldOptions::default() });
+    let sim = Simulation::new(seed, SimOptions { disk, ..SimOptions::default() });
     if let Some(mutation) = mutation {
-        world.mutate(mutation);
+        sim.mutate(mutation);
     }
     let model = Rc::new(RefCell::new(Model::default()));
     let peers = Rc::new(RefCell::new(Vec::new()));
@@ -391,48 +391,48 @@ fn cluster(seed: u64, mutation: Option<Mutation>) -> (World, Vec<NodeId>, Rc<Ref
         .map(|number| {
             let (peers, model) = (peers.clone(), model.clone());
             let name = format!("node {number}");
-            world.add_node(&name, 1, move |shard| node(shard, number, peers.clone(), model.clone()))
+            sim.add_node(&name, 1, move |shard| node(shard, number, peers.clone(), model.clone()))
         })
         .collect();
-    *peers.borrow_mut() = nodes.iter().map(|node| world.address(*node)).collect();
-    (world, nodes, model)
+    *peers.borrow_mut() = nodes.iter().map(|node| sim.address(*node)).collect();
+    (sim, nodes, model)
 }
 
 /// Runs a cluster with one seed. Returns counters, or the violation.
 fn run(seed: u64, mutation: Option<Mutation>) -> Result<Ran, String> {
-    let (world, nodes, model) = cluster(seed, mutation);
-    let random = |below: u64| world.random() % below;
+    let (sim, nodes, model) = cluster(seed, mutation);
+    let random = |below: u64| sim.random() % below;
     for _ in 0..40 {
-        advance(&world, &model, Duration::from_millis(random(250)))?;
+        advance(&sim, &model, Duration::from_millis(random(250)))?;
         let node = nodes[random(NODES) as usize];
         let kind = if random(3) == 0 { CrashKind::Kill } else { CrashKind::PowerCut };
         match random(6) {
-            0 => world.block_link(node, nodes[random(NODES) as usize]),
-            1 => world.heal_all(),
-            2 => world.crash_after_polls(node, random(2000), kind),
+            0 => sim.block_link(node, nodes[random(NODES) as usize]),
+            1 => sim.heal_all(),
+            2 => sim.crash_after_polls(node, random(2000), kind),
             3 => {
-                let operations = world.disk(node).operations() + 1 + random(20);
-                world.crash_at_disk_operation(node, operations, kind);
+                let operations = sim.disk(node).operations() + 1 + random(20);
+                sim.crash_at_disk_operation(node, operations, kind);
             }
-            _ => world.crash(node, kind),
+            _ => sim.crash(node, kind),
         }
         for node in &nodes {
-            if !world.is_running(*node) && random(4) > 0 {
-                world.restart(*node);
+            if !sim.is_running(*node) && random(4) > 0 {
+                sim.restart(*node);
             }
         }
     }
-    settle(&world, &nodes, &model)
+    settle(&sim, &nodes, &model)
 }
 
 /// As soon as a leader is elected, its voters lose their power. They can no longer reach that
 /// leader and elect another one, which must not lead the same term.
 fn cut_power_of_voters(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let (world, nodes, model) = cluster(seed, mutation);
+    let (sim, nodes, model) = cluster(seed, mutation);
     for elections in 0..ELECTIONS {
         let elected = |model: &Model| model.leaders.len() > elections;
-        let done = |_: &World| elected(&model.borrow()) || model.borrow().violation.is_some();
-        world.run_until(done, Duration::from_secs(60));
+        let done = |_: &Simulation| elected(&model.borrow()) || model.borrow().violation.is_some();
+        sim.run_until(done, Duration::from_secs(60));
         let model = model.borrow();
         if let Some(violation) = &model.violation {
             return Err(violation.clone());
@@ -440,32 +440,32 @@ fn cut_power_of_voters(seed: u64, mutation: Option<Mutation>) -> Result<(), Stri
         let newest = model.leaders.last_key_value().filter(|_| elected(&model));
         let (_, (leader, _)) = newest.ok_or(format!("STUCK: {elections} elections"))?;
         let leader = nodes[*leader as usize - 1];
-        world.heal_all();
+        sim.heal_all();
         for voter in nodes.iter().copied().filter(|node| *node != leader) {
-            world.block_link(leader, voter);
-            world.block_link(voter, leader);
-            world.crash(voter, CrashKind::PowerCut);
-            world.restart(voter);
+            sim.block_link(leader, voter);
+            sim.block_link(voter, leader);
+            sim.crash(voter, CrashKind::PowerCut);
+            sim.restart(voter);
         }
     }
     Ok(())
 }
 
-fn advance(world: &World, model: &Rc<RefCell<Model>>, time: Duration) -> Result<(), String> {
-    let end = world.now() + time;
-    world.run_until(|world| world.now() >= end || model.borrow().violation.is_some(), time);
+fn advance(sim: &Simulation, model: &Rc<RefCell<Model>>, time: Duration) -> Result<(), String> {
+    let end = sim.now() + time;
+    sim.run_until(|sim| sim.now() >= end || model.borrow().violation.is_some(), time);
     model.borrow().violation.clone().map_or(Ok(()), Err)
 }
 
 /// Heals all links and nodes, then checks that every node receives all committed entries and that
 /// new entries are committed.
-fn settle(world: &World, nodes: &[NodeId], model: &Rc<RefCell<Model>>) -> Result<Ran, String> {
-    world.heal_all();
+fn settle(sim: &Simulation, nodes: &[NodeId], model: &Rc<RefCell<Model>>) -> Result<Ran, String> {
+    sim.heal_all();
     for node in nodes {
-        world.crash_after_polls(*node, u64::MAX / 2, CrashKind::Kill);
-        world.crash_at_disk_operation(*node, u64::MAX, CrashKind::Kill);
-        if !world.is_running(*node) {
-            world.restart(*node);
+        sim.crash_after_polls(*node, u64::MAX / 2, CrashKind::Kill);
+        sim.crash_at_disk_operation(*node, u64::MAX, CrashKind::Kill);
+        if !sim.is_running(*node) {
+            sim.restart(*node);
         }
     }
     let last = model.borrow().committed.keys().next_back().copied().unwrap_or(Index(5));
@@ -473,7 +473,7 @@ fn settle(world: &World, nodes: &[NodeId], model: &Rc<RefCell<Model>>) -> Result
     let all_have = |model: &Model| {
         model.applied.len() == nodes.len() && model.applied.values().all(|index| *index > last)
     };
-    world.run_until(
+    sim.run_until(
         |_| model.borrow().violation.is_some() || all_have(&model.borrow()),
         Duration::from_secs(60),
     );
@@ -490,7 +490,7 @@ fn settle(world: &World, nodes: &[NodeId], model: &Rc<RefCell<Model>>) -> Result
         commits: model.committed.len(),
         followed: model.followed,
         archives_read: model.archives_read,
-        trace_hash: world.trace_hash(),
+        trace_hash: sim.trace_hash(),
     })
 }
 

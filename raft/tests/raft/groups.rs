@@ -16,7 +16,7 @@ use chronik_raft::{
     transport, Appending, Committed, Descriptor, EntryKind, Groups, GroupsOptions, Leadership,
     Machine, Outbound, Payload, PayloadRead, Proposal, Staged, Staging, STAGED_HEAD_MIN_BYTES,
 };
-use rt::sim::{CrashKind, World, WorldOptions};
+use rt::sim::{CrashKind, SimOptions, Simulation};
 use rt::{Mutation, Shard, ShardId};
 use wal::{
     DiskError, Flush, GroupId, Identity, Index, Location, Owner, Pointer, Recovered, ReplicaId,
@@ -244,35 +244,35 @@ impl Node {
 
 /// Runs one node through several crashes. Returns the violation, if any, and counters.
 fn life(seed: u64, mutation: Option<Mutation>) -> (Option<String>, u64, u64, u64) {
-    let world = World::new(seed, WorldOptions::default());
+    let sim = Simulation::new(seed, SimOptions::default());
     if let Some(mutation) = mutation {
-        world.mutate(mutation);
+        sim.mutate(mutation);
     }
     let model: Rc<RefCell<Model>> = Rc::default();
     let outside = model.clone();
-    let node = world.add_node("node", 1, move |shard| {
+    let node = sim.add_node("node", 1, move |shard| {
         let model = model.clone();
         async move { Node::start(shard, model, small_log()).await.work().await }
     });
     for _ in 0..8 {
         let kind =
-            if world.random().is_multiple_of(2) { CrashKind::Kill } else { CrashKind::PowerCut };
-        if world.random().is_multiple_of(2) {
-            world.crash_after_polls(node, 1 + world.random() % 4_000, kind);
+            if sim.random().is_multiple_of(2) { CrashKind::Kill } else { CrashKind::PowerCut };
+        if sim.random().is_multiple_of(2) {
+            sim.crash_after_polls(node, 1 + sim.random() % 4_000, kind);
         } else {
-            let operations = world.disk(node).operations() + 1 + world.random() % 300;
-            world.crash_at_disk_operation(node, operations, kind);
+            let operations = sim.disk(node).operations() + 1 + sim.random() % 300;
+            sim.crash_at_disk_operation(node, operations, kind);
         }
-        world.run_until(|world| !world.is_running(node), Duration::from_secs(60));
+        sim.run_until(|sim| !sim.is_running(node), Duration::from_secs(60));
         if outside.borrow().violation.is_some() {
             break;
         }
-        assert!(!world.is_running(node), "seed {seed}: the node did not crash");
-        world.restart(node);
+        assert!(!sim.is_running(node), "seed {seed}: the node did not crash");
+        sim.restart(node);
     }
-    world.run_for(Duration::from_millis(300));
-    let trace_hash = world.trace_hash();
-    drop(world);
+    sim.run_for(Duration::from_millis(300));
+    let trace_hash = sim.trace_hash();
+    drop(sim);
     let model = outside.borrow();
     (model.violation.clone(), model.lives, model.found_again, trace_hash)
 }
@@ -309,11 +309,11 @@ type Outcome = (String, Option<ProposeError>);
 
 #[test]
 fn a_failed_disk_stops_all_groups_with_the_reason() {
-    let world = World::new(1, WorldOptions::default());
+    let sim = Simulation::new(1, SimOptions::default());
     let model: Rc<RefCell<Model>> = Rc::default();
     let outcome: Rc<RefCell<Option<Outcome>>> = Rc::default();
     let told = outcome.clone();
-    let node = world.add_node("node", 1, move |shard| {
+    let node = sim.add_node("node", 1, move |shard| {
         let (model, told) = (model.clone(), told.clone());
         async move {
             let node = Node::start(shard, model, small_log()).await;
@@ -339,12 +339,12 @@ fn a_failed_disk_stops_all_groups_with_the_reason() {
             *told.borrow_mut() = Some((reason, refused));
         }
     });
-    world.run_for(Duration::from_millis(200));
+    sim.run_for(Duration::from_millis(200));
     assert!(outcome.borrow().is_none());
-    let mut faults = world.disk(node).faults();
+    let mut faults = sim.disk(node).faults();
     faults.fail_next_sync = Some(5);
-    world.disk(node).set_faults(faults);
-    assert!(world.run_until(|_| outcome.borrow().is_some(), Duration::from_secs(5)));
+    sim.disk(node).set_faults(faults);
+    assert!(sim.run_until(|_| outcome.borrow().is_some(), Duration::from_secs(5)));
     let (reason, refused) = outcome.borrow_mut().take().expect("just seen");
     assert!(reason.contains("the log has failed"), "{reason}");
     assert_eq!(refused, Some(ProposeError::LogFailed));
@@ -604,16 +604,16 @@ fn all_memory_of_a_shard_is_released_however_it_ends() {
         Stop,
         Crash(CrashKind),
         Panic,
-        World,
+        Simulation,
         /// Before anything has run.
         AtOnce,
     }
     let crashes = [CrashKind::Kill, CrashKind::PowerCut].map(End::Crash);
-    for end in crashes.into_iter().chain([End::Stop, End::AtOnce, End::Panic, End::World]) {
-        let world = World::new(10, WorldOptions::default());
+    for end in crashes.into_iter().chain([End::Stop, End::AtOnce, End::Panic, End::Simulation]) {
+        let sim = Simulation::new(10, SimOptions::default());
         let outside = Rc::new(());
         let inside = outside.clone();
-        let node = world.add_node("node", 1, move |shard| {
+        let node = sim.add_node("node", 1, move |shard| {
             let kept = inside.clone();
             async move {
                 let (wal, _) = open_log(&shard, small_log()).await;
@@ -630,22 +630,22 @@ fn all_memory_of_a_shard_is_released_however_it_ends() {
                 match end {
                     End::Stop | End::AtOnce => {}
                     End::Panic => panic!("as asked"),
-                    End::Crash(_) | End::World => std::future::pending().await,
+                    End::Crash(_) | End::Simulation => std::future::pending().await,
                 }
             }
         });
-        let run = || world.run_for(Duration::from_secs(2));
+        let run = || sim.run_for(Duration::from_secs(2));
         let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
         let panic = ran.err().map(|panic| panic.downcast_ref::<&str>().copied());
         assert_eq!(panic, (end == End::Panic).then_some(Some("as asked")));
         if let End::Crash(kind) = end {
-            world.crash(node, kind);
+            sim.crash(node, kind);
         }
         if matches!(end, End::Crash(_) | End::Stop | End::AtOnce) {
             // One reference is the test's, the other one belongs to the node's next start.
             assert_eq!(Rc::strong_count(&outside), 2, "{end:?}: the node has ended");
         }
-        drop(world);
+        drop(sim);
         assert_eq!(Rc::strong_count(&outside), 1, "{end:?}: the world has ended");
     }
 }

@@ -99,14 +99,14 @@ mod tests {
     use std::rc::Rc;
 
     use super::*;
-    use crate::sim::{World, WorldOptions};
+    use crate::sim::{SimOptions, Simulation};
 
     #[test]
     fn each_shard_has_its_own_core_and_notices_timers_between_slices() {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         let latest = Rc::new(Cell::new(Duration::ZERO));
         let seen = latest.clone();
-        let node = world.add_node("node", 4, move |shard| {
+        let node = sim.add_node("node", 4, move |shard| {
             let (busy, seen) = (shard.clone(), seen.clone());
             async move {
                 let _work = shard.spawn(async move {
@@ -122,9 +122,9 @@ mod tests {
             }
         });
         let model = CpuModel { poll: Duration::from_micros(10), ..CpuModel::default() };
-        world.set_cpu(node, model, |_| Duration::ZERO);
-        world.run_for(Duration::from_millis(10));
-        assert!((3990..4010).contains(&world.cpu_use(node).polls), "{:?}", world.cpu_use(node));
+        sim.set_cpu(node, model, |_| Duration::ZERO);
+        sim.run_for(Duration::from_millis(10));
+        assert!((3990..4010).contains(&sim.cpu_use(node).polls), "{:?}", sim.cpu_use(node));
         assert!((180..320).contains(&latest.get().as_micros()), "{latest:?}");
     }
 }

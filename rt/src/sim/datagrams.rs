@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::host::Host;
 use super::network::is_local;
-use super::world::{Inner, State};
+use super::state::{Inner, State};
 
 /// How many datagrams wait for a socket's reader.
 const QUEUE_MAX: usize = 256;
@@ -59,7 +59,7 @@ pub(crate) struct Socket {
 
 impl Socket {
     pub(crate) fn bind(host: &Host, mut addr: SocketAddr) -> io::Result<Socket> {
-        let mut state = host.world().state.borrow_mut();
+        let mut state = host.simulation().state.borrow_mut();
         let node = host.node();
         if !is_local(addr.ip()) && addr.ip() != state.nodes[node].ip {
             return Err(io::Error::from_raw_os_error(libc::EADDRNOTAVAIL));
@@ -84,8 +84,8 @@ impl Socket {
         if !self.host.is_alive() {
             return Ok(());
         }
-        let now = self.host.world().now.get();
-        let mut state = self.host.world().state.borrow_mut();
+        let now = self.host.simulation().now.get();
+        let mut state = self.host.simulation().state.borrow_mut();
         let from = self.host.node();
         let Some(to) = Inner::node_at(&state, from, target) else { return Ok(()) };
         let ip = match is_local(target.ip()) {
@@ -110,7 +110,7 @@ impl Socket {
             if !self.host.is_alive() {
                 return Poll::Pending;
             }
-            let mut state = self.host.world().state.borrow_mut();
+            let mut state = self.host.simulation().state.borrow_mut();
             let Some(mailbox) = state.mailboxes.open.get_mut(&self.id) else {
                 return Poll::Ready(Err(io::Error::from_raw_os_error(libc::EBADF)));
             };
@@ -156,7 +156,7 @@ fn arrivals(state: &mut State, direction: (usize, usize), bytes: usize, now: u64
 impl Drop for Socket {
     fn drop(&mut self) {
         if self.host.is_alive() {
-            self.host.world().state.borrow_mut().mailboxes.open.remove(&self.id);
+            self.host.simulation().state.borrow_mut().mailboxes.open.remove(&self.id);
         }
     }
 }

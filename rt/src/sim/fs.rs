@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use super::disk::{Code, Disk, Open, Outcome, WriteFailure};
 use super::host::{Cost, Host};
+use super::state::{Event, State};
 use super::volume::Device;
-use super::world::{Event, State};
 use super::{DiskState, NodeId, Operation, Removal};
 use crate::local::oneshot::{oneshot, Receiver};
 use crate::{Buf, DirEntry, FileOptions, Space};
@@ -187,7 +187,7 @@ impl File {
         }
         let (node, dsync, inode) = (self.host.node(), self.options.dsync, self.open.inode);
         let device = self.device;
-        let mut state = self.host.world().state.borrow_mut();
+        let mut state = self.host.simulation().state.borrow_mut();
         let state = &mut *state;
         state.trace.add(&[5, node as u64, inode, position]);
         state.trace.add_bytes(&buf);
@@ -196,7 +196,7 @@ impl File {
         self.host.note_transfer(bytes);
         let is_unwritten = state.volume(device).disk.take_unwritten(inode, position + bytes);
         let cost = Cost::Write(Operation { bytes, is_durable: dsync, is_unwritten });
-        let at = state.finish_time(device, cost, self.host.world().now.get());
+        let at = state.finish_time(device, cost, self.host.simulation().now.get());
         let id = state.volume(device).disk.start_write(inode, position, buf, dsync);
         state.disk_step(node);
         let act = Box::new(move |state: &mut State, now| {
@@ -250,7 +250,8 @@ impl File {
     pub(crate) async fn sync(&self) -> io::Result<()> {
         let (open, device) = (Rc::clone(&self.open), self.device);
         begin(&self.host);
-        let mark = self.host.world().state.borrow_mut().volume(device).disk.sync_mark(open.inode);
+        let mark =
+            self.host.simulation().state.borrow_mut().volume(device).disk.sync_mark(open.inode);
         let done = self.host.submit((device, true), Cost::Sync, move |state| {
             let failure = sync_error(state, device);
             let disk = &mut state.nodes[device.node].volumes[device.number].disk;
@@ -285,7 +286,7 @@ impl File {
     pub(crate) async fn reserve(&self) -> io::Result<()> {
         let inode = self.open.inode;
         let sparse =
-            self.host.world().state.borrow_mut().volume(self.device).disk.sparse_len(inode);
+            self.host.simulation().state.borrow_mut().volume(self.device).disk.sparse_len(inode);
         match sparse {
             Some(len) => self.allocate(len).await,
             None => Ok(()),
@@ -294,7 +295,7 @@ impl File {
 }
 
 fn device_of(host: &Host, path: &Path) -> Device {
-    host.device(host.world().state.borrow().nodes[host.node()].volume_of(path))
+    host.device(host.simulation().state.borrow().nodes[host.node()].volume_of(path))
 }
 
 /// Runs an operation that changes nothing.
@@ -362,7 +363,7 @@ fn removals(state: &mut State, device: Device, doomed: Doomed) -> Option<Vec<Rem
 /// Counts the beginning of an operation. A crash may be planned for it.
 fn begin(host: &Host) {
     if host.is_alive() {
-        host.world().state.borrow_mut().disk_step(host.node());
+        host.simulation().state.borrow_mut().disk_step(host.node());
     }
 }
 

@@ -1,4 +1,4 @@
-//! The simulated backend of a shard: the part of the world that belongs to its node.
+//! The simulated backend of a shard: the part of the simulation that belongs to its node.
 //!
 //! A host belongs to one life of one node, from a start to a crash or stop. After the end of that
 //! life, operations have no effect on the disk or the network, and never complete. So destructors
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use super::cpu::Cpu;
 use super::disk::Outcome;
+use super::state::{received, Event, Inner, State};
 use super::volume::Device;
-use super::world::{received, Event, Inner, State};
 use super::{DiskState, Operation, SERVICE_TTL};
 use crate::error::BlockingError;
 use crate::local::oneshot::oneshot;
@@ -45,15 +45,15 @@ impl Cost {
 
 #[derive(Clone)]
 pub(crate) struct Host {
-    world: Rc<Inner>,
+    sim: Rc<Inner>,
     node: usize,
     life: u64,
     pub(super) cpu: Rc<OnceCell<Cpu>>,
 }
 
 impl Host {
-    pub(super) fn new(world: Rc<Inner>, node: usize, life: u64) -> Host {
-        Host { world, node, life, cpu: Rc::default() }
+    pub(super) fn new(sim: Rc<Inner>, node: usize, life: u64) -> Host {
+        Host { sim, node, life, cpu: Rc::default() }
     }
 
     pub(crate) fn cpu_time(&self) -> Duration {
@@ -73,8 +73,8 @@ impl Host {
         Device { node: self.node, number }
     }
 
-    pub(super) fn world(&self) -> &Rc<Inner> {
-        &self.world
+    pub(super) fn simulation(&self) -> &Rc<Inner> {
+        &self.sim
     }
 
     pub(super) fn owner(&self) -> Option<(usize, u64)> {
@@ -82,39 +82,39 @@ impl Host {
     }
 
     pub(crate) fn now(&self) -> Instant {
-        Instant::from_nanos(self.world.now.get())
+        Instant::from_nanos(self.sim.now.get())
     }
 
     pub(crate) fn wall_ms(&self) -> i64 {
-        self.world.state.borrow().wall_ms(self.node, self.world.now.get())
+        self.sim.state.borrow().wall_ms(self.node, self.sim.now.get())
     }
 
     pub(crate) fn is_mutated(&self, mutation: crate::Mutation) -> bool {
-        self.world.mutations.borrow().contains(&mutation)
+        self.sim.mutations.borrow().contains(&mutation)
     }
 
     pub(crate) fn stop_node(&self) {
         if self.is_alive() {
-            self.world.state.borrow_mut().stops_due.insert(self.node);
+            self.sim.state.borrow_mut().stops_due.insert(self.node);
         }
     }
 
     /// Whether the life of this host continues.
     pub(super) fn is_alive(&self) -> bool {
-        let state = self.world.state.borrow();
+        let state = self.sim.state.borrow();
         let node = &state.nodes[self.node];
         node.running && node.life == self.life
     }
 
     pub(crate) fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let parsed = host.parse::<IpAddr>().ok().or_else(|| self.world.node_named(host));
+        let parsed = host.parse::<IpAddr>().ok().or_else(|| self.sim.node_named(host));
         let address = parsed.map(|ip| SocketAddr::new(ip, port));
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("unknown host {host}"));
         address.map(|address| vec![address]).ok_or_else(unknown)
     }
 
     pub(crate) fn services(&self, name: &str) -> io::Result<Services> {
-        let state = self.world.state.borrow();
+        let state = self.sim.state.borrow();
         let known = state.services.get(name.trim_end_matches('.')).cloned();
         known.unwrap_or_else(|| Ok(Services::new([], SERVICE_TTL))).map_err(io::Error::other)
     }
@@ -128,8 +128,8 @@ impl Host {
         let result = result.map_err(|panic| BlockingError::Panicked(panic_text(&*panic)));
         let (sender, receiver) = oneshot();
         if self.is_alive() {
-            let (node, mut state) = (self.node, self.world.state.borrow_mut());
-            let at = state.finish_time(self.device(0), Cost::Metadata, self.world.now.get());
+            let (node, mut state) = (self.node, self.sim.state.borrow_mut());
+            let at = state.finish_time(self.device(0), Cost::Metadata, self.sim.now.get());
             state.at(at, self.owner(), move |state, now| {
                 state.trace.add(&[4, node as u64, Cost::Metadata.code(), now]);
                 // The caller may no longer wait.
@@ -155,8 +155,8 @@ impl Host {
             if let Cost::Read { bytes } = cost {
                 self.note_transfer(bytes);
             }
-            let mut state = self.world.state.borrow_mut();
-            let at = state.finish_time(device, cost, self.world.now.get());
+            let mut state = self.sim.state.borrow_mut();
+            let at = state.finish_time(device, cost, self.sim.now.get());
             let act = Box::new(move |state: &mut State, now| {
                 state.trace.add(&[4, device.node as u64, cost.code(), now]);
                 let has_failed = state.volume(device).state == DiskState::Failed;

@@ -1,10 +1,10 @@
 //! The seeded simulator: whole clusters in one thread, with one seed and virtual time.
 //!
-//! A [`World`] contains nodes. A node is a machine with disks and a network address. It runs the
+//! A [`Simulation`] contains nodes. A node is a machine with disks and a network address. It runs the
 //! same main function on each of its shards, again after every restart. A client in a test is just
 //! another node. The headers of `disk`, `volume`, `network` and `link` describe the fault model. [`Disk`] and the
-//! methods of [`World`] activate faults; crashes can happen at any await point. The same seed
-//! always gives the same run, with the same [`World::trace_hash`].
+//! methods of [`Simulation`] activate faults; crashes can happen at any await point. The same seed
+//! always gives the same run, with the same [`Simulation::trace_hash`].
 //!
 //! Not simulated: threads (`blocking` runs inline), real DNS, TLS randomness.
 
@@ -20,8 +20,8 @@ mod network;
 mod objects;
 mod pages;
 mod seeds;
+mod state;
 mod volume;
-mod world;
 
 pub use cpu::{CpuModel, CpuUse};
 pub(crate) use host::Host;
@@ -41,13 +41,13 @@ use std::time::Duration;
 
 use crate::{Instant, Mutation, Services, Shard, ShardId, Space};
 use network::NetFaults;
+use state::Inner;
 use volume::{Device, Volume};
-use world::Inner;
 
-/// For how long the records of [`World::set_services`] hold.
+/// For how long the records of [`Simulation::set_services`] hold.
 const SERVICE_TTL: Duration = Duration::from_secs(5);
 
-/// A node of a world.
+/// A node of a simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
@@ -66,9 +66,9 @@ pub enum CrashKind {
     PowerCut,
 }
 
-/// The properties of a world at its start.
+/// The properties of a simulation at its start.
 #[derive(Debug, Clone)]
-pub struct WorldOptions {
+pub struct SimOptions {
     /// Size of every node's disk.
     pub disk_bytes: u64,
     /// Latencies and errors of every node's disk.
@@ -86,9 +86,9 @@ pub struct WorldOptions {
     pub tasks_per_turn_max: u8,
 }
 
-impl Default for WorldOptions {
-    fn default() -> WorldOptions {
-        WorldOptions {
+impl Default for SimOptions {
+    fn default() -> SimOptions {
+        SimOptions {
             disk_bytes: 16 << 30,
             disk: DiskFaults::default(),
             net_delay_ns: (20_000, 200_000),
@@ -100,7 +100,7 @@ impl Default for WorldOptions {
     }
 }
 
-impl WorldOptions {
+impl SimOptions {
     fn net_faults(&self) -> NetFaults {
         NetFaults {
             delay_ns: self.net_delay_ns,
@@ -158,19 +158,19 @@ pub struct Removal {
     pub bytes: Vec<u8>,
 }
 
-type Watcher = Box<dyn FnMut(&World, Vec<Removal>)>;
+type Watcher = Box<dyn FnMut(&Simulation, Vec<Removal>)>;
 
-/// A simulated world. Dropping it ends all nodes.
-pub struct World {
+/// A simulation. Dropping it ends all nodes.
+pub struct Simulation {
     inner: Rc<Inner>,
-    options: WorldOptions,
+    options: SimOptions,
     seed: u64,
     watcher: RefCell<Option<Watcher>>,
 }
 
-impl World {
-    pub fn new(seed: u64, options: WorldOptions) -> World {
-        World { inner: Inner::new(seed, &options), options, seed, watcher: RefCell::default() }
+impl Simulation {
+    pub fn new(seed: u64, options: SimOptions) -> Simulation {
+        Simulation { inner: Inner::new(seed, &options), options, seed, watcher: RefCell::default() }
     }
 
     pub fn seed(&self) -> u64 {
@@ -236,11 +236,11 @@ impl World {
     }
 
     /// Calls `watcher` after each operation with which a process destroys bytes of files that have
-    /// this extension, before anything else happens. The watcher must not run the world.
+    /// this extension, before anything else happens. The watcher must not run the simulation.
     pub fn watch_removals(
         &self,
         extension: &'static str,
-        watcher: impl FnMut(&World, Vec<Removal>) + 'static,
+        watcher: impl FnMut(&Simulation, Vec<Removal>) + 'static,
     ) {
         self.inner.state.borrow_mut().watched = Some(extension);
         self.watcher.replace(Some(Box::new(watcher)));
@@ -255,7 +255,7 @@ impl World {
 
     /// Runs until the condition holds. Returns false if `limit` of virtual time has passed before,
     /// or if nothing is left to do. The condition is checked after every step.
-    pub fn run_until(&self, mut done: impl FnMut(&World) -> bool, limit: Duration) -> bool {
+    pub fn run_until(&self, mut done: impl FnMut(&Simulation) -> bool, limit: Duration) -> bool {
         let end = (self.now() + limit).as_nanos();
         loop {
             if done(self) {
@@ -284,7 +284,7 @@ impl World {
         self.inner.state.borrow_mut().nodes[node.index()].shards = shards.max(1);
     }
 
-    /// Stops a node's process like SIGSTOP until [`World::resume`]: none of its tasks runs, while
+    /// Stops a node's process like SIGSTOP until [`Simulation::resume`]: none of its tasks runs, while
     /// its kernel still accepts connections, receives bytes and completes writes.
     pub fn pause(&self, node: NodeId) {
         self.inner.state.borrow_mut().nodes[node.index()].paused = true;
@@ -353,11 +353,11 @@ impl World {
 
     /// The node's first disk, for use by the test.
     pub fn disk(&self, node: NodeId) -> Disk<'_> {
-        Disk { world: self, device: Device { node: node.index(), number: 0 } }
+        Disk { sim: self, device: Device { node: node.index(), number: 0 } }
     }
 
     /// An additional disk of the node, which holds everything below `mount_point`. The first call adds
-    /// it, empty and as [`WorldOptions`] describes; make it before the node uses the path. The
+    /// it, empty and as [`SimOptions`] describes; make it before the node uses the path. The
     /// methods of the disk take whole paths, including the mount point.
     pub fn disk_at(&self, node: NodeId, mount_point: impl AsRef<Path>) -> Disk<'_> {
         let (path, options) = (mount_point.as_ref(), &self.options);
@@ -368,13 +368,13 @@ impl World {
             volumes.push(volume);
             volumes.len() - 1
         });
-        Disk { world: self, device: Device { node: node.index(), number } }
+        Disk { sim: self, device: Device { node: node.index(), number } }
     }
 
     /// All disks of the node, the first one first.
     pub fn disks(&self, node: NodeId) -> Vec<Disk<'_>> {
         let (node, state) = (node.index(), self.inner.state.borrow());
-        let disk = |number| Disk { world: self, device: Device { node, number } };
+        let disk = |number| Disk { sim: self, device: Device { node, number } };
         (0..state.nodes[node].volumes.len()).map(disk).collect()
     }
 
@@ -439,7 +439,7 @@ impl World {
         self.inner.mutations.borrow_mut().push(mutation);
     }
 
-    /// A number from the world's generator, for a test's own choices.
+    /// A number from the simulation's generator, for a test's own choices.
     pub fn random(&self) -> u64 {
         self.inner.state.borrow_mut().rng.u64(..)
     }
@@ -450,26 +450,26 @@ impl World {
     }
 }
 
-impl Drop for World {
+impl Drop for Simulation {
     fn drop(&mut self) {
         self.inner.end();
         seeds::record_history(self.trace_hash());
     }
 }
 
-/// The contents of a disk after a crash. It can be copied to any node of any world, any number of
+/// The contents of a disk after a crash. It can be copied to any node of any simulation, any number of
 /// times.
 pub struct DiskImage(disk::Disk);
 
 /// A disk of a node, for use by the test. It survives the node's processes.
 pub struct Disk<'w> {
-    world: &'w World,
+    sim: &'w Simulation,
     device: Device,
 }
 
 impl Disk<'_> {
     fn with<T>(&self, act: impl FnOnce(&mut Volume) -> T) -> T {
-        act(self.world.inner.state.borrow_mut().volume(self.device))
+        act(self.sim.inner.state.borrow_mut().volume(self.device))
     }
 
     pub fn state(&self) -> DiskState {
@@ -478,14 +478,14 @@ impl Disk<'_> {
 
     /// Applies to the operations in flight too. Those that hang continue if the new state allows.
     pub fn set_state(&self, state: DiskState) {
-        let inner = &self.world.inner;
+        let inner = &self.sim.inner;
         inner.state.borrow_mut().set_disk_state(self.device, state, inner.now.get());
     }
 
     /// While an additional disk is not mounted, its paths lead to the first disk, where its mount point
     /// is an empty directory. Directories that are open stay where they are.
     pub fn set_mounted(&self, is_mounted: bool) {
-        let volumes = &mut self.world.inner.state.borrow_mut().nodes[self.device.node].volumes;
+        let volumes = &mut self.sim.inner.state.borrow_mut().nodes[self.device.node].volumes;
         volumes[self.device.number].is_mounted = is_mounted;
         let path = volumes[self.device.number].mount_point.clone();
         assert!(volumes[0].disk.create_dir_all(&path).is_ok(), "a file is at the mount point");
@@ -518,20 +518,20 @@ impl Disk<'_> {
         self.with(|volume| volume.disk.space())
     }
 
-    /// The number of writes, syncs and directory changes on all disks of the node since the world
+    /// The number of writes, syncs and directory changes on all disks of the node since the simulation
     /// began. Each counts twice: when it begins and when it is complete.
     pub fn operations(&self) -> u64 {
-        self.world.inner.state.borrow().nodes[self.device.node].operations
+        self.sim.inner.state.borrow().nodes[self.device.node].operations
     }
 
-    /// The bytes of all writes to the disks of the node since the world began.
+    /// The bytes of all writes to the disks of the node since the simulation began.
     pub fn written_bytes(&self) -> u64 {
-        self.world.inner.state.borrow().nodes[self.device.node].written_bytes
+        self.sim.inner.state.borrow().nodes[self.device.node].written_bytes
     }
 
     /// The same for reads, in whole blocks, as direct I/O transfers them.
     pub fn read_bytes(&self) -> u64 {
-        self.world.inner.state.borrow().nodes[self.device.node].read_bytes
+        self.sim.inner.state.borrow().nodes[self.device.node].read_bytes
     }
 
     /// The contents of the disk after a crash at this moment. The node continues undisturbed. Only
@@ -547,7 +547,7 @@ impl Disk<'_> {
     pub fn replace(&self, image: &DiskImage) {
         // A kill does not change a disk without operations in flight, so every copy is the same.
         let copy = image.0.after(CrashKind::Kill, &mut fastrand::Rng::with_seed(0));
-        let node = &mut self.world.inner.state.borrow_mut().nodes[self.device.node];
+        let node = &mut self.sim.inner.state.borrow_mut().nodes[self.device.node];
         assert!(!node.running || node.operations == 0, "the disk of a running node");
         let volume = &mut node.volumes[self.device.number];
         volume.disk = copy;
@@ -658,7 +658,7 @@ impl Disk<'_> {
     }
 }
 
-/// Runs a future on the only shard of a new world, and returns its output.
+/// Runs a future on the only shard of a new simulation, and returns its output.
 ///
 /// If the future panics, can never continue, or takes more than a day of virtual time. The seed is
 /// printed.
@@ -669,11 +669,11 @@ where
     T: 'static,
 {
     let _seed = PrintSeed(seed);
-    let world = World::new(seed, WorldOptions::default());
+    let sim = Simulation::new(seed, SimOptions::default());
     let output = Rc::new(RefCell::new(None));
     let main = Cell::new(Some(main));
     let slot = Rc::clone(&output);
-    world.add_node("node", 1, move |shard| {
+    sim.add_node("node", 1, move |shard| {
         let body = main.take().map(|main| main(shard));
         let slot = Rc::clone(&slot);
         async move {
@@ -683,7 +683,7 @@ where
             }
         }
     });
-    let done = world.run_until(|_| output.borrow().is_some(), Duration::from_secs(86_400));
+    let done = sim.run_until(|_| output.borrow().is_some(), Duration::from_secs(86_400));
     assert!(done, "the body waits for something that never happens (seed {seed})");
     let value = output.borrow_mut().take();
     match value {

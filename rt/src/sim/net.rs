@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 
 use super::host::Host;
 use super::network::{is_local, Listening, Read};
-use super::world::{received, Inner, State};
+use super::state::{received, Inner, State};
 use crate::local::oneshot::{oneshot, Sender};
 use crate::ListenOptions;
 
@@ -30,7 +30,7 @@ pub(crate) struct Listener {
 
 impl Listener {
     pub(crate) fn bind(host: &Host, options: ListenOptions) -> io::Result<Listener> {
-        let mut state = host.world().state.borrow_mut();
+        let mut state = host.simulation().state.borrow_mut();
         let node = host.node();
         let own = state.nodes[node].ip;
         let mut addr = options.addr;
@@ -58,7 +58,7 @@ impl Listener {
             if !self.host.is_alive() {
                 return Poll::Pending;
             }
-            let mut state = self.host.world().state.borrow_mut();
+            let mut state = self.host.simulation().state.borrow_mut();
             let Some(listening) = state.net.listeners.get_mut(&self.id) else {
                 return Poll::Ready(Err(error(libc::EBADF)));
             };
@@ -66,7 +66,7 @@ impl Listener {
                 Some(conn) => {
                     let ends = state.net.conns.get(&conn).map(|c| (c.ends[0].addr, c.ends[1].addr));
                     let Some((peer, local)) = ends else { return Poll::Pending };
-                    let orphans = Arc::clone(&self.host.world().orphans);
+                    let orphans = Arc::clone(&self.host.simulation().orphans);
                     let (side, adopted) = (1, false);
                     Poll::Ready(Ok(Accepted { conn, side, peer, local, orphans, adopted }))
                 }
@@ -89,9 +89,9 @@ impl Drop for Listener {
         if !self.host.is_alive() {
             return;
         }
-        let gone = self.host.world().state.borrow_mut().net.listeners.remove(&self.id);
+        let gone = self.host.simulation().state.borrow_mut().net.listeners.remove(&self.id);
         for conn in gone.into_iter().flat_map(|listening| listening.queue) {
-            self.host.world().close_conn(conn, 1);
+            self.host.simulation().close_conn(conn, 1);
         }
     }
 }
@@ -134,8 +134,8 @@ impl Stream {
     pub(crate) async fn connect(host: &Host, address: SocketAddr) -> io::Result<Stream> {
         let (sender, receiver) = oneshot();
         if host.is_alive() {
-            let now = host.world().now.get();
-            let mut state = host.world().state.borrow_mut();
+            let now = host.simulation().now.get();
+            let mut state = host.simulation().state.borrow_mut();
             let attempt =
                 Attempt { host: host.clone(), address, give_up: now + CONNECT_TIMEOUT_NS };
             attempt.schedule(&mut state, now, sender);
@@ -160,7 +160,7 @@ impl Stream {
             side: self.side,
             peer: self.peer,
             local: self.local,
-            orphans: Arc::clone(&self.host.world().orphans),
+            orphans: Arc::clone(&self.host.simulation().orphans),
             adopted: false,
         }
     }
@@ -171,13 +171,13 @@ impl Stream {
             if !self.host.is_alive() {
                 return Poll::Pending;
             }
-            let mut state = self.host.world().state.borrow_mut();
+            let mut state = self.host.simulation().state.borrow_mut();
             match state.net.read(self.conn, self.side, room) {
                 Read::Bytes(bytes) => {
                     buffer.extend_from_slice(&bytes);
                     self.host.note_transfer(bytes.len() as u64);
-                    let world = self.host.world();
-                    world.now.update(|now| now + world.cpu_ns_per_byte.get() * bytes.len() as u64);
+                    let sim = self.host.simulation();
+                    sim.now.update(|now| now + sim.cpu_ns_per_byte.get() * bytes.len() as u64);
                     Poll::Ready(Ok(bytes.len()))
                 }
                 Read::End => Poll::Ready(Ok(0)),
@@ -198,8 +198,8 @@ impl Stream {
             if !self.host.is_alive() {
                 return Poll::Pending;
             }
-            let now = self.host.world().now.get();
-            let mut state = self.host.world().state.borrow_mut();
+            let now = self.host.simulation().now.get();
+            let mut state = self.host.simulation().state.borrow_mut();
             let state = &mut *state;
             while let Some(part) = parts.get_mut(written) {
                 if part.is_empty() {
@@ -238,8 +238,8 @@ impl Stream {
         if !self.host.is_alive() {
             return;
         }
-        let now = self.host.world().now.get();
-        let mut state = self.host.world().state.borrow_mut();
+        let now = self.host.simulation().now.get();
+        let mut state = self.host.simulation().state.borrow_mut();
         let state = &mut *state;
         let (net, faults) = (&mut state.net, &state.net_faults);
         let later = net.shutdown(self.conn, self.side, now, faults, &mut state.rng);
@@ -259,7 +259,7 @@ impl Stream {
             if !self.host.is_alive() {
                 return Poll::Pending;
             }
-            let mut state = self.host.world().state.borrow_mut();
+            let mut state = self.host.simulation().state.borrow_mut();
             match state.net.hung_up(self.conn, self.side, context.waker()) {
                 true => Poll::Ready(()),
                 false => Poll::Pending,
@@ -272,7 +272,7 @@ impl Stream {
 impl Drop for Stream {
     fn drop(&mut self) {
         if self.host.is_alive() && !self.detached.get() {
-            self.host.world().close_conn(self.conn, self.side);
+            self.host.simulation().close_conn(self.conn, self.side);
         }
     }
 }

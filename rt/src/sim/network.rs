@@ -1,4 +1,4 @@
-//! The simulated network between the nodes of a world.
+//! The simulated network between the nodes of a simulation.
 //!
 //! Fault model. A connection delivers its bytes in order, in segments of random size, each with a
 //! random delay. A blocked link (one direction) holds all data back until it is healed, as if TCP

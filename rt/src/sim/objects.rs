@@ -1,4 +1,4 @@
-//! A fake object store. It outlives nodes and worlds, and several clusters can share it.
+//! A fake object store. It outlives nodes and simulations, and several clusters can share it.
 //!
 //! Every request takes some time, and takes effect in the middle of it. With [`BucketFaults`] a request
 //! can also be refused, lose its response, take effect long after its caller has given up, or return
@@ -166,7 +166,7 @@ impl Bucket {
 }
 
 impl Store {
-    /// Refuses a change that exceeds a limit. The times of another world may be later than `now`.
+    /// Refuses a change that exceeds a limit. The times of another simulation may be later than `now`.
     fn admit(&mut self, key: &str, bytes: u64, now: Instant) -> Result<(), ObjectError> {
         let is_within = |since: Instant, span| (since..since + span).contains(&now);
         if let Some((bytes_max, pause)) = self.faults.throttle.filter(|_| bytes > 0) {

@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use super::disk::Disk;
-use super::world::{Event, Node, State};
+use super::state::{Event, Node, State};
 use super::{DiskFaults, ModelledDevice};
 
 /// Whether a disk responds.
@@ -118,7 +118,7 @@ mod tests {
     use std::time::Duration;
 
     use super::DiskState;
-    use crate::sim::{CrashKind, NodeId, World, WorldOptions};
+    use crate::sim::{CrashKind, NodeId, SimOptions, Simulation};
     use crate::{os_code, FileOptions};
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -126,10 +126,10 @@ mod tests {
     /// The results of a node that replaces a file on each of two disks every 100 ms.
     type Results = Rc<RefCell<[Vec<Option<i32>>; 2]>>;
 
-    fn writers() -> (World, NodeId, Results) {
-        let (world, results) = (World::new(1, WorldOptions::default()), Results::default());
+    fn writers() -> (Simulation, NodeId, Results) {
+        let (sim, results) = (Simulation::new(1, SimOptions::default()), Results::default());
         let seen = results.clone();
-        let node = world.add_node("a", 2, move |shard| {
+        let node = sim.add_node("a", 2, move |shard| {
             let (seen, disk) = (seen.clone(), usize::from(shard.id().0));
             async move {
                 let dir = shard.create_dir(["/first", "/second/data"][disk]).await.unwrap();
@@ -140,18 +140,18 @@ mod tests {
                 }
             }
         });
-        world.disk_at(node, "/second");
-        (world, node, results)
+        sim.disk_at(node, "/second");
+        (sim, node, results)
     }
 
     #[test]
     fn a_second_disk_fails_by_itself() {
-        let (world, node, results) = writers();
-        let second = world.disk_at(node, "/second");
+        let (sim, node, results) = writers();
+        let second = sim.disk_at(node, "/second");
         let last = || {
-            world.run_for(SECOND);
+            sim.run_for(SECOND);
             results.take();
-            world.run_for(SECOND);
+            sim.run_for(SECOND);
             results.take().map(|mut it| it.pop())
         };
         assert_eq!(last(), [Some(None), Some(None)]);
@@ -167,18 +167,18 @@ mod tests {
         second.set_state(DiskState::Working);
         second.set_capacity(0);
         assert_eq!(last(), [Some(None), Some(Some(libc::ENOSPC))]);
-        assert_eq!(world.disk(node).file_len("/second/data/f.log"), None);
-        world.crash(node, CrashKind::Kill);
+        assert_eq!(sim.disk(node).file_len("/second/data/f.log"), None);
+        sim.crash(node, CrashKind::Kill);
         second.set_mounted(false);
-        world.restart(node);
+        sim.restart(node);
         assert_eq!(last(), [Some(None), Some(None)]);
-        assert_eq!(world.disk(node).file_len("/second/data/f.log"), Some(5));
+        assert_eq!(sim.disk(node).file_len("/second/data/f.log"), Some(5));
     }
 
     #[test]
     fn a_bad_sector_fails_reads_until_it_is_written() {
-        let world = World::new(1, WorldOptions::default());
-        let node = world.add_node("a", 1, |shard| async move {
+        let sim = Simulation::new(1, SimOptions::default());
+        let node = sim.add_node("a", 1, |shard| async move {
             let dir = shard.open_dir("/").await.unwrap();
             let file = dir.open_file("f.log", FileOptions::READ_WRITE_DIRECT).await.unwrap();
             assert_eq!(file.read_at(0, 4096).await.unwrap().len(), 4096);
@@ -190,14 +190,14 @@ mod tests {
             file.set_len(8000).await.unwrap();
             dir.unlink("f.log").await.unwrap();
         });
-        let (disk, removed) = (world.disk(node), Rc::new(RefCell::new(Vec::new())));
+        let (disk, removed) = (sim.disk(node), Rc::new(RefCell::new(Vec::new())));
         assert!(disk.write_file("/f.log", &[7; 8192]) && disk.spoil_sectors("/f.log", 4100, 1));
         assert_eq!(disk.salvage_file("/f.log").unwrap()[4607..4609], [0, 7]);
         let seen = removed.clone();
-        world.watch_removals("log", move |_, removals| {
+        sim.watch_removals("log", move |_, removals| {
             seen.borrow_mut().extend(removals.iter().map(|it| it.bytes.len()));
         });
-        assert!(world.run_until(|world| !world.is_running(node), SECOND));
+        assert!(sim.run_until(|sim| !sim.is_running(node), SECOND));
         assert_eq!(removed.take(), [192, 8000]);
     }
 }

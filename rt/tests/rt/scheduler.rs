@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_rt::disk::{Class, Commit, Commits, Disk, Work};
-use chronik_rt::sim::{CpuModel, DeviceModel, ModelledDevice, Operation, World, WorldOptions};
+use chronik_rt::sim::{CpuModel, DeviceModel, ModelledDevice, Operation, SimOptions, Simulation};
 use chronik_rt::{FileOptions, Instant, Shard};
 
 const BATCH_BYTES: u64 = 16 << 10;
@@ -125,11 +125,11 @@ impl Bench {
 /// Returns the outcome with rates in place of bytes.
 fn run(model: DeviceModel, shards: u16, load: Load) -> Outcome {
     let time = Duration::from_secs_f64((1e9 / model.bytes_per_second as f64).clamp(0.5, 4.0));
-    let world = World::new(1, WorldOptions::default());
+    let sim = Simulation::new(1, SimOptions::default());
     let device = Rc::new(RefCell::new(ModelledDevice::new(model)));
     let outcome = Rc::<RefCell<Outcome>>::default();
     let shared = outcome.clone();
-    world.add_node("node", shards, move |shard| {
+    sim.add_node("node", shards, move |shard| {
         let (device, outcome) = (device.clone(), shared.clone());
         async move {
             let warm_at = shard.now() + WARM_UP;
@@ -162,7 +162,7 @@ fn run(model: DeviceModel, shards: u16, load: Load) -> Outcome {
             bench.commit(load).await
         }
     });
-    world.run_for(WARM_UP + time);
+    sim.run_for(WARM_UP + time);
     let mut outcome = outcome.take();
     outcome.latencies.sort();
     outcome.bytes = outcome.bytes.map(|bytes| (bytes as f64 / time.as_secs_f64()) as u64);
@@ -230,11 +230,11 @@ fn beside_short_reads(
     has_commits: bool,
     time: Duration,
 ) -> (f64, Vec<Duration>) {
-    let world = World::new(1, WorldOptions::default());
+    let sim = Simulation::new(1, SimOptions::default());
     let device = Rc::new(RefCell::new(ModelledDevice::new(model)));
     let (reads, frames) = (Rc::new(Cell::new(0)), Rc::new(RefCell::new(Vec::new())));
     let seen = (reads.clone(), frames.clone());
-    world.add_node("node", 2, move |shard| {
+    sim.add_node("node", 2, move |shard| {
         let (device, (reads, frames)) = (device.clone(), seen.clone());
         async move {
             let disk = any_disk(&shard).await;
@@ -267,7 +267,7 @@ fn beside_short_reads(
             chronik_rt::either(chronik_rt::join_all((0..400).map(read)), commit).await;
         }
     });
-    world.run_for(time);
+    sim.run_for(time);
     (f64::from(reads.get()) / time.as_secs_f64(), frames.take())
 }
 
@@ -331,10 +331,10 @@ fn a_disk_is_saturated_only_if_it_lacks_bandwidth() {
         ("rare slow frames", 400_000, 4000, 20_000, false, false),
         ("a shard that lacks CPU time", 400_000, 4000, 0, true, false),
     ] {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         let is_saturated = Rc::new(Cell::new(None));
         let seen = is_saturated.clone();
-        let node = world.add_node("node", 1, move |shard| {
+        let node = sim.add_node("node", 1, move |shard| {
             let seen = seen.clone();
             async move {
                 let disk = any_disk(&shard).await;
@@ -350,8 +350,8 @@ fn a_disk_is_saturated_only_if_it_lacks_bandwidth() {
                 }
             }
         });
-        world.set_cpu(node, SLOW_POLLS, |_| Duration::ZERO);
-        world.run_for(Duration::from_secs(2));
+        sim.set_cpu(node, SLOW_POLLS, |_| Duration::ZERO);
+        sim.run_for(Duration::from_secs(2));
         assert_eq!(is_saturated.get(), Some(saturates), "{name}");
     }
 }
@@ -391,11 +391,11 @@ async fn spin(shard: Shard) {
 #[test]
 fn busy_shards_can_flush_at_the_speed_of_their_disk() {
     const BYTES: u64 = 128 << 10;
-    let (world, model) = (World::new(1, WorldOptions::default()), DeviceModel::DATACENTRE_NVME);
+    let (sim, model) = (Simulation::new(1, SimOptions::default()), DeviceModel::DATACENTRE_NVME);
     let device = Rc::new(RefCell::new(ModelledDevice::new(model)));
     let written = Rc::new(Cell::new(0));
     let count = written.clone();
-    let node = world.add_node("node", 32, move |shard| {
+    let node = sim.add_node("node", 32, move |shard| {
         let (device, count) = (device.clone(), count.clone());
         async move {
             let disk = any_disk(&shard).await;
@@ -410,8 +410,8 @@ fn busy_shards_can_flush_at_the_speed_of_their_disk() {
             chronik_rt::join_all([flush(), flush()]).await;
         }
     });
-    world.set_cpu(node, SLOW_POLLS, |_| Duration::ZERO);
-    world.run_for(Duration::from_millis(100));
+    sim.set_cpu(node, SLOW_POLLS, |_| Duration::ZERO);
+    sim.run_for(Duration::from_millis(100));
     let part = 10.0 * written.get() as f64 / model.bytes_per_second as f64;
     assert!(part > 0.9, "{part} of the bandwidth");
 }

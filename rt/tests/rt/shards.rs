@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use chronik_rt::sim::{World, WorldOptions};
+use chronik_rt::sim::{SimOptions, Simulation};
 use chronik_rt::uring::{launch, LaunchError, Options};
 use chronik_rt::{
     either, AcceptedStream, Either, FileOptions, ListenOptions, Shard, ShardChannels, ShardId,
@@ -21,10 +21,10 @@ where
     F: Future<Output = ()> + 'static,
 {
     for seed in 0..5 {
-        let world = World::new(seed, WorldOptions::default());
-        let node = world.add_node("node", shards, main.clone());
+        let sim = Simulation::new(seed, SimOptions::default());
+        let node = sim.add_node("node", shards, main.clone());
         let limit = Duration::from_secs(3600);
-        assert!(world.run_until(|w| !w.is_running(node), limit), "stuck with seed {seed}");
+        assert!(sim.run_until(|w| !w.is_running(node), limit), "stuck with seed {seed}");
     }
     on_uring(shards, main).expect("shards");
 }

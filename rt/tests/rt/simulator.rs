@@ -10,25 +10,25 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use chronik_rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use chronik_rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 use chronik_rt::{FileOptions, ListenOptions, Mutation, Shard, ShardChannels, ShardId};
 
 const DIRECT: FileOptions = FileOptions::READ_WRITE_DIRECT;
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// A world with one node that runs `main` once per life until it returns.
-fn node<M, F>(seed: u64, main: M) -> (World, NodeId)
+/// A simulation with one node that runs `main` once per life until it returns.
+fn node<M, F>(seed: u64, main: M) -> (Simulation, NodeId)
 where
     M: Fn(Shard) -> F + 'static,
     F: std::future::Future<Output = ()> + 'static,
 {
-    let world = World::new(seed, WorldOptions::default());
-    let node = world.add_node("a", 1, main);
-    (world, node)
+    let sim = Simulation::new(seed, SimOptions::default());
+    let node = sim.add_node("a", 1, main);
+    (sim, node)
 }
 
-fn finish(world: &World, node: NodeId) {
-    assert!(world.run_until(|w| !w.is_running(node), HOUR), "seed {}", world.seed());
+fn finish(sim: &Simulation, node: NodeId) {
+    assert!(sim.run_until(|w| !w.is_running(node), HOUR), "seed {}", sim.seed());
 }
 
 async fn block(shard: &Shard, byte: u8, blocks: usize) -> chronik_rt::Buf {
@@ -43,7 +43,7 @@ async fn block(shard: &Shard, byte: u8, blocks: usize) -> chronik_rt::Buf {
 fn a_power_cut_keeps_what_was_synced_and_tears_the_rest() {
     let mut fates = BTreeSet::new();
     for seed in 0..200 {
-        let (world, a) = node(seed, |shard| async move {
+        let (sim, a) = node(seed, |shard| async move {
             let dir = shard.create_dir("/d").await.expect("directory");
             let file = dir.create_file("f", DIRECT).await.expect("file");
             dir.sync().await.expect("sync");
@@ -52,9 +52,9 @@ fn a_power_cut_keeps_what_was_synced_and_tears_the_rest() {
             file.write_at(block(&shard, 2, 2).await, 8192).await.expect("write");
             std::future::pending::<()>().await;
         });
-        world.run_for(Duration::from_secs(1));
-        world.crash(a, CrashKind::PowerCut);
-        let content = world.disk(a).read_file("/d/f").expect("its entry was synced");
+        sim.run_for(Duration::from_secs(1));
+        sim.crash(a, CrashKind::PowerCut);
+        let content = sim.disk(a).read_file("/d/f").expect("its entry was synced");
         assert!(content.len() >= 8192 && content[..8192].iter().all(|byte| *byte == 1));
         let tail = &content[8192..];
         for sector in tail.chunks(512) {
@@ -75,7 +75,7 @@ fn a_power_cut_keeps_what_was_synced_and_tears_the_rest() {
 #[test]
 fn a_crash_closes_the_files_that_were_open() {
     for kind in [CrashKind::Kill, CrashKind::PowerCut] {
-        let (world, a) = node(1, |shard| async move {
+        let (sim, a) = node(1, |shard| async move {
             let dir = shard.create_dir("/d").await.expect("directory");
             let file = dir.create_file("f", DIRECT).await.expect("file");
             file.write_at(block(&shard, 1, 2).await, 0).await.expect("write");
@@ -84,18 +84,18 @@ fn a_crash_closes_the_files_that_were_open() {
             std::future::pending::<()>().await;
             drop(file);
         });
-        let empty = world.disk(a).space().available_bytes;
-        world.run_for(Duration::from_secs(1));
-        assert_eq!(world.disk(a).space().available_bytes, empty - 8192, "the file is still open");
-        world.crash(a, kind);
-        assert_eq!(world.disk(a).space().available_bytes, empty, "{kind:?}");
+        let empty = sim.disk(a).space().available_bytes;
+        sim.run_for(Duration::from_secs(1));
+        assert_eq!(sim.disk(a).space().available_bytes, empty - 8192, "the file is still open");
+        sim.crash(a, kind);
+        assert_eq!(sim.disk(a).space().available_bytes, empty, "{kind:?}");
     }
 }
 
 #[test]
 fn a_dsync_write_is_durable_when_it_completes() {
     for seed in 0..50 {
-        let (world, a) = node(seed, |shard| async move {
+        let (sim, a) = node(seed, |shard| async move {
             let dir = shard.create_dir("/d").await.expect("directory");
             let options = FileOptions { dsync: true, ..DIRECT };
             let file = dir.create_file("f", options).await.expect("file");
@@ -106,9 +106,9 @@ fn a_dsync_write_is_durable_when_it_completes() {
             file.write_at(block(&shard, 2, 1).await, 0).await.expect("write");
             std::future::pending::<()>().await;
         });
-        world.run_for(Duration::from_secs(1));
-        world.crash(a, CrashKind::PowerCut);
-        let content = world.disk(a).read_file("/d/f").expect("its entry was synced");
+        sim.run_for(Duration::from_secs(1));
+        sim.crash(a, CrashKind::PowerCut);
+        let content = sim.disk(a).read_file("/d/f").expect("its entry was synced");
         assert_eq!(content, [2; 4096], "seed {seed}");
     }
 }
@@ -116,18 +116,19 @@ fn a_dsync_write_is_durable_when_it_completes() {
 #[test]
 fn completed_operations_survive_a_killed_process() {
     for seed in 0..50 {
-        let (world, a) = node(seed, |shard| async move {
+        let (sim, a) = node(seed, |shard| async move {
             let dir = shard.create_dir("/d").await.expect("directory");
             let file = dir.create_file("f", DIRECT).await.expect("file");
             file.write_at(block(&shard, 1, 1).await, 0).await.expect("write");
             drop(file.write_at(block(&shard, 2, 1).await, 0));
             std::future::pending::<()>().await;
         });
-        let disk = world.disk(a);
-        let wrote = |_: &World| disk.read_file("/d/f").is_some_and(|content| content == [1; 4096]);
-        assert!(world.run_until(wrote, HOUR));
-        world.crash(a, CrashKind::Kill);
-        let content = world.disk(a).read_file("/d/f").expect("names survive");
+        let disk = sim.disk(a);
+        let wrote =
+            |_: &Simulation| disk.read_file("/d/f").is_some_and(|content| content == [1; 4096]);
+        assert!(sim.run_until(wrote, HOUR));
+        sim.crash(a, CrashKind::Kill);
+        let content = sim.disk(a).read_file("/d/f").expect("names survive");
         assert_eq!(content.len(), 4096);
         assert!(content.iter().all(|byte| matches!(byte, 1 | 2)));
     }
@@ -137,7 +138,7 @@ fn completed_operations_survive_a_killed_process() {
 fn directory_entries_need_their_sync() {
     let mut seen = BTreeSet::new();
     for seed in 0..100 {
-        let (world, a) = node(seed, |shard| async move {
+        let (sim, a) = node(seed, |shard| async move {
             let dir = shard.create_dir("/d").await.expect("directory");
             let sub = dir.create_subdir("sub").await.expect("directory");
             dir.create_file("old", DIRECT).await.expect("file");
@@ -146,9 +147,9 @@ fn directory_entries_need_their_sync() {
             dir.rename_into("old", &sub, "moved").await.expect("rename");
             std::future::pending::<()>().await;
         });
-        world.run_for(Duration::from_secs(1));
-        world.crash(a, CrashKind::PowerCut);
-        let files = world.disk(a).files();
+        sim.run_for(Duration::from_secs(1));
+        sim.crash(a, CrashKind::PowerCut);
+        let files = sim.disk(a).files();
         let files: Vec<_> = files.iter().map(|path| path.to_string_lossy().into_owned()).collect();
         let old = files.contains(&"/d/old".to_owned());
         let moved = files.contains(&"/d/sub/moved".to_owned());
@@ -162,7 +163,7 @@ fn directory_entries_need_their_sync() {
 fn replace_survives_a_power_cut_at_every_step() {
     let mut outcomes = BTreeSet::new();
     for operation in 1..60 {
-        let (world, a) = node(operation, |shard| async move {
+        let (sim, a) = node(operation, |shard| async move {
             let dir = shard.create_dir("/d").await.expect("directory");
             for text in ["one", "two", "three"] {
                 if dir.exists("f").await.expect("exists") && text == "one" {
@@ -171,9 +172,9 @@ fn replace_survives_a_power_cut_at_every_step() {
                 dir.replace("f", text.as_bytes()).await.expect("replace");
             }
         });
-        world.crash_at_disk_operation(a, operation, CrashKind::PowerCut);
-        finish(&world, a);
-        let content = world.disk(a).read_file("/d/f");
+        sim.crash_at_disk_operation(a, operation, CrashKind::PowerCut);
+        finish(&sim, a);
+        let content = sim.disk(a).read_file("/d/f");
         let text = content.map(|content| String::from_utf8(content).expect("text"));
         assert!(
             matches!(text.as_deref(), None | Some("one" | "two" | "three")),
@@ -195,24 +196,24 @@ fn destructors_of_a_crashed_life_do_nothing() {
             self.0.spawn(async {}).detach();
         }
     }
-    let (world, a) = node(1, |shard| async move {
+    let (sim, a) = node(1, |shard| async move {
         let dir = shard.create_dir("/d").await.expect("directory");
         let file = dir.create_file("f", DIRECT).await.expect("file");
         dir.sync().await.expect("sync");
         let _guard = WriteOnDrop(shard.clone(), file);
         std::future::pending::<()>().await;
     });
-    world.run_for(Duration::from_secs(1));
-    let before = world.disk(a).operations();
-    world.crash(a, CrashKind::Kill);
-    world.run_for(Duration::from_secs(1));
-    assert_eq!(world.disk(a).operations(), before);
-    assert_eq!(world.disk(a).read_file("/d/f"), Some(Vec::new()));
+    sim.run_for(Duration::from_secs(1));
+    let before = sim.disk(a).operations();
+    sim.crash(a, CrashKind::Kill);
+    sim.run_for(Duration::from_secs(1));
+    assert_eq!(sim.disk(a).operations(), before);
+    assert_eq!(sim.disk(a).read_file("/d/f"), Some(Vec::new()));
 }
 
 #[test]
 fn disks_fail_and_fill_as_configured() {
-    let (world, a) = node(1, |shard| async move {
+    let (sim, a) = node(1, |shard| async move {
         let dir = shard.create_dir("/d").await.expect("directory");
         let file = dir.create_file("f", DIRECT).await.expect("file");
         dir.sync().await.expect("sync");
@@ -232,26 +233,26 @@ fn disks_fail_and_fill_as_configured() {
         assert_eq!(errors, [eio, eio, eio, Some(libc::ENOSPC)]);
         shard.common(|| ());
     });
-    world.run_for(Duration::from_millis(500));
-    let disk = world.disk(a);
+    sim.run_for(Duration::from_millis(500));
+    let disk = sim.disk(a);
     let once = |change: &dyn Fn(&mut chronik_rt::sim::DiskFaults)| {
         let mut faults = disk.faults();
         change(&mut faults);
         disk.set_faults(faults);
-        world.run_for(Duration::from_millis(500));
+        sim.run_for(Duration::from_millis(500));
     };
     once(&|faults| faults.fail_next_write = Some(libc::EIO));
     once(&|faults| faults.fail_next_sync = Some(libc::EIO));
     once(&|faults| faults.fail_next_read = Some(libc::EIO));
-    assert!(world.is_running(a));
+    assert!(sim.is_running(a));
     disk.set_capacity(disk.space().total_bytes - disk.space().available_bytes);
-    finish(&world, a);
+    finish(&sim, a);
 }
 
 /// Nothing is synced: a power cut may restore the first file, but until then another one has its space.
 #[test]
 fn a_removed_file_takes_no_space() {
-    let (world, a) = node(1, |shard| async move {
+    let (sim, a) = node(1, |shard| async move {
         let dir = shard.create_dir("/d").await.expect("directory");
         for name in ["f", "g"] {
             let file = dir.create_file(name, DIRECT).await.expect("file");
@@ -261,13 +262,13 @@ fn a_removed_file_takes_no_space() {
             dir.unlink(name).await.expect("unlink");
         }
     });
-    world.disk(a).set_capacity(16_384);
-    finish(&world, a);
+    sim.disk(a).set_capacity(16_384);
+    finish(&sim, a);
 }
 
 #[test]
 fn allocated_space_can_be_written_on_a_full_disk() {
-    let (world, a) = node(1, |shard| async move {
+    let (sim, a) = node(1, |shard| async move {
         let dir = shard.create_dir("/d").await.expect("directory");
         let file = dir.create_file("f", DIRECT).await.expect("file");
         let kind = |error: std::io::Error| error.kind();
@@ -277,13 +278,13 @@ fn allocated_space_can_be_written_on_a_full_disk() {
         let beyond = file.write_at(block(&shard, 1, 1).await, 16_384).await.map(drop);
         assert_eq!(beyond.map_err(kind), Err(std::io::ErrorKind::StorageFull));
     });
-    world.disk(a).set_capacity(16_384);
-    finish(&world, a);
+    sim.disk(a).set_capacity(16_384);
+    finish(&sim, a);
 }
 
 #[test]
 fn existing_blocks_can_be_written_on_a_disk_that_is_more_than_full() {
-    let (world, a) = node(1, |shard| async move {
+    let (sim, a) = node(1, |shard| async move {
         let dir = shard.create_dir("/d").await.expect("directory");
         let file = dir.create_file("f", DIRECT).await.expect("file");
         file.write_at(block(&shard, 1, 4).await, 0).await.expect("there is room");
@@ -293,14 +294,14 @@ fn existing_blocks_can_be_written_on_a_disk_that_is_more_than_full() {
         let kind = beyond.map_err(|error| error.kind());
         assert_eq!(kind, Err(std::io::ErrorKind::StorageFull));
     });
-    world.run_for(Duration::from_millis(50));
-    world.disk(a).set_capacity(4096);
-    finish(&world, a);
+    sim.run_for(Duration::from_millis(50));
+    sim.disk(a).set_capacity(4096);
+    finish(&sim, a);
 }
 
 /// Writes and lets the sync fail. The bytes can then be read, but are not durable.
-fn forgotten(seed: u64, dsync: bool, write_again: bool) -> (World, NodeId) {
-    let (world, a) = node(seed, move |shard| async move {
+fn forgotten(seed: u64, dsync: bool, write_again: bool) -> (Simulation, NodeId) {
+    let (sim, a) = node(seed, move |shard| async move {
         let dir = shard.create_dir("/d").await.expect("directory");
         let options = FileOptions { dsync, ..DIRECT };
         let file = dir.create_file("f", options).await.expect("file");
@@ -316,13 +317,13 @@ fn forgotten(seed: u64, dsync: bool, write_again: bool) -> (World, NodeId) {
         file.sync().await.expect("the second sync reports success");
         std::future::pending::<()>().await;
     });
-    world.run_for(Duration::from_millis(50));
-    let mut faults = world.disk(a).faults();
+    sim.run_for(Duration::from_millis(50));
+    let mut faults = sim.disk(a).faults();
     faults.fail_next_sync = Some(libc::EIO);
-    world.disk(a).set_faults(faults);
-    world.run_for(Duration::from_secs(1));
-    assert!(world.is_running(a));
-    (world, a)
+    sim.disk(a).set_faults(faults);
+    sim.run_for(Duration::from_secs(1));
+    assert!(sim.is_running(a));
+    (sim, a)
 }
 
 #[test]
@@ -330,10 +331,10 @@ fn a_failed_sync_never_makes_its_bytes_durable() {
     for dsync in [false, true] {
         let mut lost = 0;
         for seed in 0..40 {
-            let (world, a) = forgotten(seed, dsync, false);
-            assert_eq!(world.disk(a).read_file("/d/f"), Some(vec![1; 16_384]));
-            world.crash(a, CrashKind::PowerCut);
-            let content = world.disk(a).read_file("/d/f").expect("entry");
+            let (sim, a) = forgotten(seed, dsync, false);
+            assert_eq!(sim.disk(a).read_file("/d/f"), Some(vec![1; 16_384]));
+            sim.crash(a, CrashKind::PowerCut);
+            let content = sim.disk(a).read_file("/d/f").expect("entry");
             lost += u32::from(content != [1; 16_384]);
         }
         assert!(lost > 10, "{lost}");
@@ -343,15 +344,15 @@ fn a_failed_sync_never_makes_its_bytes_durable() {
 #[test]
 fn bytes_of_a_failed_sync_become_durable_if_they_are_written_again() {
     for seed in 0..40 {
-        let (world, a) = forgotten(seed, seed % 2 == 0, true);
-        world.crash(a, CrashKind::PowerCut);
-        assert_eq!(world.disk(a).read_file("/d/f"), Some(vec![1; 16_384]));
+        let (sim, a) = forgotten(seed, seed % 2 == 0, true);
+        sim.crash(a, CrashKind::PowerCut);
+        assert_eq!(sim.disk(a).read_file("/d/f"), Some(vec![1; 16_384]));
     }
 }
 
 #[test]
 fn bit_rot_and_truncation_are_visible() {
-    let (world, a) = node(1, |shard| async move {
+    let (sim, a) = node(1, |shard| async move {
         let dir = shard.create_dir("/d").await.expect("directory");
         if !dir.exists("f").await.expect("exists") {
             dir.replace("f", b"hello").await.expect("replace");
@@ -360,15 +361,15 @@ fn bit_rot_and_truncation_are_visible() {
         assert_eq!(&dir.read("f").await.expect("read")[..], b"hmll");
         dir.replace("seen", b"").await.expect("replace");
     });
-    finish(&world, a);
-    assert!(world.disk(a).flip_bits("/d/f", 1, b'e' ^ b'm'));
-    assert!(world.disk(a).truncate_file("/d/f", 4));
-    assert!(!world.disk(a).truncate_file("/d/g", 4));
-    world.restart(a);
-    finish(&world, a);
-    assert!(world.disk(a).read_file("/d/seen").is_some());
-    assert!(world.disk(a).remove_file("/d/seen"));
-    assert!(world.disk(a).read_file("/d/seen").is_none());
+    finish(&sim, a);
+    assert!(sim.disk(a).flip_bits("/d/f", 1, b'e' ^ b'm'));
+    assert!(sim.disk(a).truncate_file("/d/f", 4));
+    assert!(!sim.disk(a).truncate_file("/d/g", 4));
+    sim.restart(a);
+    finish(&sim, a);
+    assert!(sim.disk(a).read_file("/d/seen").is_some());
+    assert!(sim.disk(a).remove_file("/d/seen"));
+    assert!(sim.disk(a).read_file("/d/seen").is_none());
 }
 
 #[test]
@@ -384,12 +385,12 @@ fn an_image_shows_the_disk_after_a_crash_while_the_node_continues() {
         file.sync().await.expect("sync");
         std::future::pending::<()>().await;
     };
-    let (world, a) = node(7, write);
-    world.run_for(Duration::from_millis(500));
-    let trace = world.trace_hash();
+    let (sim, a) = node(7, write);
+    sim.run_for(Duration::from_millis(500));
+    let trace = sim.trace_hash();
     let mut seen = BTreeSet::new();
     for seed in 0..40 {
-        let image = world.disk(a).after(CrashKind::PowerCut, seed);
+        let image = sim.disk(a).after(CrashKind::PowerCut, seed);
         let (other, b) = node(1, |_| std::future::pending::<()>());
         for _ in 0..2 {
             other.disk(b).replace(&image);
@@ -398,22 +399,22 @@ fn an_image_shows_the_disk_after_a_crash_while_the_node_continues() {
         }
     }
     assert_eq!(seen.len(), 4, "old, new and torn: {seen:?}");
-    let killed = world.disk(a).after(CrashKind::Kill, 0);
-    assert_eq!(world.trace_hash(), trace, "the node is not affected");
-    world.run_for(Duration::from_secs(1));
-    world.crash(a, CrashKind::PowerCut);
-    assert_eq!(world.disk(a).read_file("/d/f"), Some(vec![2; 4096]), "synced since");
-    world.disk(a).replace(&killed);
-    assert_eq!(world.disk(a).read_file("/d/f"), Some(vec![2; 4096]), "a kill keeps the cache");
-    assert!(world.disk(a).write_file("/d/f", b"new") && world.disk(a).write_file("/d/g", b"g"));
-    world.crash(a, CrashKind::PowerCut);
-    assert_eq!(world.disk(a).read_file("/d/f"), Some(b"new".to_vec()));
-    assert!(!world.disk(a).write_file("/nowhere/f", b""));
+    let killed = sim.disk(a).after(CrashKind::Kill, 0);
+    assert_eq!(sim.trace_hash(), trace, "the node is not affected");
+    sim.run_for(Duration::from_secs(1));
+    sim.crash(a, CrashKind::PowerCut);
+    assert_eq!(sim.disk(a).read_file("/d/f"), Some(vec![2; 4096]), "synced since");
+    sim.disk(a).replace(&killed);
+    assert_eq!(sim.disk(a).read_file("/d/f"), Some(vec![2; 4096]), "a kill keeps the cache");
+    assert!(sim.disk(a).write_file("/d/f", b"new") && sim.disk(a).write_file("/d/g", b"g"));
+    sim.crash(a, CrashKind::PowerCut);
+    assert_eq!(sim.disk(a).read_file("/d/f"), Some(b"new".to_vec()));
+    assert!(!sim.disk(a).write_file("/nowhere/f", b""));
 }
 
 #[test]
 fn a_slow_disk_is_slow_and_the_wall_clock_jumps() {
-    let (world, a) = node(1, |shard| async move {
+    let (sim, a) = node(1, |shard| async move {
         let wall = shard.wall_ms();
         let start = shard.now();
         shard.sleep(Duration::from_millis(10)).await;
@@ -422,19 +423,19 @@ fn a_slow_disk_is_slow_and_the_wall_clock_jumps() {
         assert!(shard.wall_ms() < wall - 50_000, "back by a minute");
         dir.sync().await.expect("sync");
     });
-    let mut faults = world.disk(a).faults();
+    let mut faults = sim.disk(a).faults();
     faults.slow_by_ns = 2_000_000_000;
-    world.disk(a).set_faults(faults);
-    world.run_for(Duration::from_millis(1));
-    world.jump_wall_clock(a, -60_000);
-    finish(&world, a);
+    sim.disk(a).set_faults(faults);
+    sim.run_for(Duration::from_millis(1));
+    sim.jump_wall_clock(a, -60_000);
+    finish(&sim, a);
 }
 
 /// An echo server that is restarted after every crash, and a client that connects until it has got
 /// `rounds` echoes over connections that may break at any time.
-fn echo_world(seed: u64, options: WorldOptions, rounds: u32) -> (World, NodeId, NodeId) {
-    let world = World::new(seed, options);
-    let server = world.add_node("server", 2, |shard| async move {
+fn echo_simulation(seed: u64, options: SimOptions, rounds: u32) -> (Simulation, NodeId, NodeId) {
+    let sim = Simulation::new(seed, options);
+    let server = sim.add_node("server", 2, |shard| async move {
         let any: SocketAddr = "0.0.0.0:9092".parse().expect("address");
         let options = ListenOptions { reuse_port: true, ..ListenOptions::new(any) };
         let listener = shard.listen(options).expect("listen");
@@ -452,7 +453,7 @@ fn echo_world(seed: u64, options: WorldOptions, rounds: u32) -> (World, NodeId, 
             shard.spawn(echo).detach();
         }
     });
-    let client = world.add_node("client", 1, move |shard| async move {
+    let client = sim.add_node("client", 1, move |shard| async move {
         let to = shard.resolve("server", 9092).await.expect("a node's name")[0];
         let mut done = 0;
         while done < rounds {
@@ -482,31 +483,31 @@ fn echo_world(seed: u64, options: WorldOptions, rounds: u32) -> (World, NodeId, 
             }
         }
     });
-    (world, server, client)
+    (sim, server, client)
 }
 
 #[test]
 fn clients_get_through_cuts_partitions_and_crashes() {
     for seed in 0..20 {
-        let options = WorldOptions { net_cut_per_million: 20_000, ..WorldOptions::default() };
-        let (world, server, client) = echo_world(seed, options, 300);
+        let options = SimOptions { net_cut_per_million: 20_000, ..SimOptions::default() };
+        let (sim, server, client) = echo_simulation(seed, options, 300);
         for round in 0..6 {
-            world.run_for(Duration::from_millis(5 + world.random() % 20));
+            sim.run_for(Duration::from_millis(5 + sim.random() % 20));
             match round % 6 {
-                0 => world.crash(server, CrashKind::Kill),
-                1 => world.block_link(server, client),
-                2 => world.block_link(client, server),
-                3 => world.cut_connections(server, client),
-                4 => world.crash(server, CrashKind::PowerCut),
+                0 => sim.crash(server, CrashKind::Kill),
+                1 => sim.block_link(server, client),
+                2 => sim.block_link(client, server),
+                3 => sim.cut_connections(server, client),
+                4 => sim.crash(server, CrashKind::PowerCut),
                 _ => {}
             }
-            world.run_for(Duration::from_millis(world.random() % 500));
-            world.heal_all();
-            if !world.is_running(server) {
-                world.restart(server);
+            sim.run_for(Duration::from_millis(sim.random() % 500));
+            sim.heal_all();
+            if !sim.is_running(server) {
+                sim.restart(server);
             }
         }
-        finish(&world, client);
+        finish(&sim, client);
     }
 }
 
@@ -514,23 +515,23 @@ fn clients_get_through_cuts_partitions_and_crashes() {
 #[test]
 fn a_paused_node_stops_and_continues() {
     for seed in 0..20 {
-        let (world, server, client) = echo_world(seed, WorldOptions::default(), 200);
-        world.run_for(Duration::from_millis(5));
-        world.pause(server);
-        world.run_for(Duration::from_secs(5));
-        assert!(world.is_running(client), "it waits for an echo");
-        world.resume(server);
-        let begun = world.now();
-        finish(&world, client);
-        assert!(world.now() - begun < Duration::from_secs(2), "the data was not sent again");
+        let (sim, server, client) = echo_simulation(seed, SimOptions::default(), 200);
+        sim.run_for(Duration::from_millis(5));
+        sim.pause(server);
+        sim.run_for(Duration::from_secs(5));
+        assert!(sim.is_running(client), "it waits for an echo");
+        sim.resume(server);
+        let begun = sim.now();
+        finish(&sim, client);
+        assert!(sim.now() - begun < Duration::from_secs(2), "the data was not sent again");
     }
 }
 
 /// Sends numbers to another node, and returns what has arrived there.
-fn datagrams_between(world: &World, blocked: bool) -> Vec<u8> {
+fn datagrams_between(sim: &Simulation, blocked: bool) -> Vec<u8> {
     let arrived = Rc::new(RefCell::new(Vec::new()));
     let seen = arrived.clone();
-    let receiver = world.add_node("receiver", 1, move |shard| {
+    let receiver = sim.add_node("receiver", 1, move |shard| {
         let seen = seen.clone();
         async move {
             let socket = shard.datagrams("0.0.0.0:7946".parse().expect("address")).expect("bind");
@@ -541,7 +542,7 @@ fn datagrams_between(world: &World, blocked: bool) -> Vec<u8> {
             }
         }
     });
-    let sender = world.add_node("sender", 1, |shard| async move {
+    let sender = sim.add_node("sender", 1, |shard| async move {
         let socket = shard.datagrams("0.0.0.0:7946".parse().expect("address")).expect("bind");
         let to = shard.resolve("receiver", 7946).await.expect("a node's name")[0];
         for number in 0..200 {
@@ -550,9 +551,9 @@ fn datagrams_between(world: &World, blocked: bool) -> Vec<u8> {
         shard.sleep(Duration::from_secs(1)).await;
     });
     if blocked {
-        world.block_link(sender, receiver);
+        sim.block_link(sender, receiver);
     }
-    world.run_for(Duration::from_secs(2));
+    sim.run_for(Duration::from_secs(2));
     let arrived = arrived.borrow();
     arrived.clone()
 }
@@ -560,13 +561,13 @@ fn datagrams_between(world: &World, blocked: bool) -> Vec<u8> {
 #[test]
 fn datagrams_are_lost_repeated_and_mixed_up() {
     let sent: Vec<u8> = (0..200).collect();
-    let mut arrived = datagrams_between(&World::new(1, WorldOptions::default()), false);
+    let mut arrived = datagrams_between(&Simulation::new(1, SimOptions::default()), false);
     assert_ne!(arrived, sent, "each has a delay of its own");
     arrived.sort();
     assert_eq!(arrived, sent);
-    assert_eq!(datagrams_between(&World::new(1, WorldOptions::default()), true), []);
-    let lossy = WorldOptions { datagram_loss_per_million: 200_000, ..WorldOptions::default() };
-    let arrived = datagrams_between(&World::new(1, lossy), false);
+    assert_eq!(datagrams_between(&Simulation::new(1, SimOptions::default()), true), []);
+    let lossy = SimOptions { datagram_loss_per_million: 200_000, ..SimOptions::default() };
+    let arrived = datagrams_between(&Simulation::new(1, lossy), false);
     let times = |number: &u8| arrived.iter().filter(|it| *it == number).count();
     for count in 0..3 {
         let share = sent.iter().filter(|number| times(number) == count).count();
@@ -575,10 +576,10 @@ fn datagrams_are_lost_repeated_and_mixed_up() {
 }
 
 #[test]
-fn names_resolve_as_the_world_defines() {
+fn names_resolve_as_the_simulation_defines() {
     let found = Rc::new(RefCell::new(Vec::new()));
     let seen = Rc::clone(&found);
-    let (world, a) = node(1, move |shard| {
+    let (sim, a) = node(1, move |shard| {
         let seen = Rc::clone(&seen);
         async move {
             loop {
@@ -588,12 +589,12 @@ fn names_resolve_as_the_world_defines() {
             }
         }
     });
-    let b = world.add_node("b", 1, |_| std::future::pending());
+    let b = sim.add_node("b", 1, |_| std::future::pending());
     for target in [None, Some(a), Some(b), None] {
-        world.set_name("db.example.com", target);
-        world.run_for(Duration::from_secs(10));
+        sim.set_name("db.example.com", target);
+        sim.run_for(Duration::from_secs(10));
     }
-    let wanted = [None, Some(world.address(a)), Some(world.address(b)), None];
+    let wanted = [None, Some(sim.address(a)), Some(sim.address(b)), None];
     assert_eq!(found.borrow()[..4], wanted);
 }
 
@@ -601,13 +602,13 @@ fn names_resolve_as_the_world_defines() {
 #[test]
 fn a_seed_decides_everything() {
     let run = |seed| {
-        let options = WorldOptions { net_cut_per_million: 5_000, ..WorldOptions::default() };
-        let (world, server, client) = echo_world(seed, options, 100);
-        world.crash_after_polls(server, 200, CrashKind::PowerCut);
-        assert!(world.run_until(|w| !w.is_running(server), HOUR));
-        world.restart(server);
-        finish(&world, client);
-        (world.trace_hash(), world.now())
+        let options = SimOptions { net_cut_per_million: 5_000, ..SimOptions::default() };
+        let (sim, server, client) = echo_simulation(seed, options, 100);
+        sim.crash_after_polls(server, 200, CrashKind::PowerCut);
+        assert!(sim.run_until(|w| !w.is_running(server), HOUR));
+        sim.restart(server);
+        finish(&sim, client);
+        (sim.trace_hash(), sim.now())
     };
     let mut hashes = BTreeSet::new();
     for seed in 0..20 {
@@ -622,18 +623,18 @@ fn a_seed_decides_everything() {
 #[test]
 fn many_nodes_with_many_shards() {
     let totals = Rc::new(RefCell::new(Vec::new()));
-    let world = World::new(9, WorldOptions::default());
+    let sim = Simulation::new(9, SimOptions::default());
     let nodes: Vec<NodeId> = (0..3)
         .map(|number| {
             let totals = Rc::clone(&totals);
-            world.add_node(&format!("n{number}"), 3, move |shard| {
+            sim.add_node(&format!("n{number}"), 3, move |shard| {
                 let totals = Rc::clone(&totals);
                 async move { sum_of_all(shard, number, &totals).await }
             })
         })
         .collect();
     for node in nodes {
-        finish(&world, node);
+        finish(&sim, node);
     }
     // Each shard of each node has received all nine numbers.
     assert_eq!(*totals.borrow(), [45; 9]);
@@ -689,7 +690,7 @@ fn a_crash_comes_at_any_poll_and_common_values_end_with_a_life() {
     for polls in 1..60 {
         let lives = Rc::new(Cell::new(0));
         let count = Rc::clone(&lives);
-        let (world, a) = node(polls, move |shard| {
+        let (sim, a) = node(polls, move |shard| {
             count.set(count.get() + 1);
             async move {
                 let tag = shard.common(|| std::sync::Arc::new(()));
@@ -701,25 +702,25 @@ fn a_crash_comes_at_any_poll_and_common_values_end_with_a_life() {
                 }
             }
         });
-        world.crash_after_polls(a, polls, CrashKind::PowerCut);
-        finish(&world, a);
-        let content = world.disk(a).read_file("/d/f");
+        sim.crash_after_polls(a, polls, CrashKind::PowerCut);
+        finish(&sim, a);
+        let content = sim.disk(a).read_file("/d/f");
         assert!(content.is_none_or(|content| content == [content[0]; 100]), "it is whole");
-        world.restart(a);
-        finish(&world, a);
-        assert_eq!(world.disk(a).read_file("/d/f"), Some(vec![9; 100]));
+        sim.restart(a);
+        finish(&sim, a);
+        assert_eq!(sim.disk(a).read_file("/d/f"), Some(vec![9; 100]));
         assert_eq!(lives.get(), 2);
     }
 }
 
 #[test]
-fn mutations_are_switches_of_the_world() {
-    let (world, a) = node(1, |shard| async move {
+fn mutations_are_switches_of_the_simulation() {
+    let (sim, a) = node(1, |shard| async move {
         assert!(shard.is_mutated(Mutation::IgnoreChecksum));
         assert!(!shard.is_mutated(Mutation::SkipVoteSync));
     });
-    world.mutate(Mutation::IgnoreChecksum);
-    finish(&world, a);
+    sim.mutate(Mutation::IgnoreChecksum);
+    finish(&sim, a);
     chronik_rt::uring::run_one(|shard| async move {
         assert!(Mutation::ALL.iter().all(|mutation| !shard.is_mutated(*mutation)));
     });

@@ -1,4 +1,4 @@
-//! The log under the simulator: a world of its own for partition logs, where the WAL is a list
+//! The log under the simulator: a simulation of its own for partition logs, where the WAL is a list
 //! that never forgets what it was given, and the tests see through files and crashes.
 
 use std::cell::{Cell, RefCell};

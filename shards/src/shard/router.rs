@@ -284,10 +284,10 @@ mod tests {
         F: Fn(Shard, Router<u16>) -> Fut + Clone + Send + 'static,
         Fut: Future<Output = ()> + 'static,
     {
-        let world = rt::sim::World::new(11, rt::sim::WorldOptions::default());
+        let sim = rt::sim::Simulation::new(11, rt::sim::SimOptions::default());
         let done = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
         let finished = done.clone();
-        world.add_node("n", 2, move |shard: Shard| {
+        sim.add_node("n", 2, move |shard: Shard| {
             let (body, done) = (body.clone(), done.clone());
             async move {
                 let channels = shard.common(|| ShardChannels::<Message<u16>>::new(2, capacity));
@@ -301,8 +301,8 @@ mod tests {
                 std::future::pending::<()>().await
             }
         });
-        let ended = |_: &rt::sim::World| finished.load(std::sync::atomic::Ordering::SeqCst);
-        assert!(world.run_until(ended, Duration::from_secs(60)), "the body did not end");
+        let ended = |_: &rt::sim::Simulation| finished.load(std::sync::atomic::Ordering::SeqCst);
+        assert!(sim.run_until(ended, Duration::from_secs(60)), "the body did not end");
     }
 
     #[test]

@@ -32,7 +32,7 @@ use chronik_shards::storage::Storage;
 use net::builder::BatchBuilder;
 use raft::driver::{Opened, Outgoing, OutgoingPayload};
 use raft::{transport, Groups, GroupsOptions, Outbound};
-use rt::sim::{for_seeds, CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{for_seeds, CrashKind, NodeId, SimOptions, Simulation};
 use rt::{Notify, Shard, ShardId};
 use wal::{Flush, GroupId, Index, Owner, RecoveredReplica, ReplicaId, Term, Wal};
 
@@ -266,7 +266,7 @@ async fn read(partition: &PartitionRef, log: &PartitionLog) -> Contents {
 
 /// Three nodes, one after the other of which is away for a while.
 struct Run {
-    world: World,
+    sim: Simulation,
     model: Rc<RefCell<Model>>,
     nodes: Vec<NodeId>,
 }
@@ -275,34 +275,34 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Run {
     fn new(seed: u64, forgets: bool) -> Run {
-        let world = World::new(seed, WorldOptions::default());
+        let sim = Simulation::new(seed, SimOptions::default());
         let model = Rc::new(RefCell::new(Model { forgets, ..Model::default() }));
         let nodes: Vec<_> = (1..=3)
             .map(|number| {
                 let model = model.clone();
                 let main = move |shard| node(shard, number, model.clone());
-                world.add_node(&format!("node {number}"), 1, main)
+                sim.add_node(&format!("node {number}"), 1, main)
             })
             .collect();
-        model.borrow_mut().addresses = nodes.iter().map(|node| world.address(*node)).collect();
-        world.run_for(Duration::from_secs(4));
-        Run { world, model, nodes }
+        model.borrow_mut().addresses = nodes.iter().map(|node| sim.address(*node)).collect();
+        sim.run_for(Duration::from_secs(4));
+        Run { sim, model, nodes }
     }
 
     fn crash(&self, node: u64) {
-        let kind = [CrashKind::Kill, CrashKind::PowerCut][(self.world.random() % 2) as usize];
-        self.world.crash(self.nodes[node as usize - 1], kind);
+        let kind = [CrashKind::Kill, CrashKind::PowerCut][(self.sim.random() % 2) as usize];
+        self.sim.crash(self.nodes[node as usize - 1], kind);
     }
 
     fn restart(&self, node: u64) {
-        self.world.restart(self.nodes[node as usize - 1]);
+        self.sim.restart(self.nodes[node as usize - 1]);
     }
 
     /// Takes a node down until the others have forgotten in memory, or altogether, what it lacks.
     fn send_away(&self, node: u64) {
         self.crash(node);
         let (last, _) = self.model.borrow().committed[&node];
-        let passed = |_: &World| {
+        let passed = |_: &Simulation| {
             let model = self.model.borrow();
             let far = |(flushed, start): &(Index, Index)| match model.forgets {
                 true => *start > last,
@@ -310,20 +310,20 @@ impl Run {
             };
             model.flushed.iter().all(|(other, reach)| *other == node || far(reach))
         };
-        let has_passed = self.world.run_until(passed, TIMEOUT);
+        let has_passed = self.sim.run_until(passed, TIMEOUT);
         let (flushed, committed) = (&self.model.borrow().flushed, &self.model.borrow().committed);
         assert!(has_passed, "{node} is at {last}, others at {committed:?}, {flushed:?}");
     }
 
     fn await_all(&self, node: u64) {
         let target = self.model.borrow().committed.values().map(|(index, _)| *index).max();
-        let has_all = |_: &World| Some(self.model.borrow().committed[&node].0) >= target;
-        assert!(self.world.run_until(has_all, TIMEOUT), "it stays behind {target:?}");
+        let has_all = |_: &Simulation| Some(self.model.borrow().committed[&node].0) >= target;
+        assert!(self.sim.run_until(has_all, TIMEOUT), "it stays behind {target:?}");
     }
 
     /// Damages the segments of a node that begin behind an offset, each in so many places. Returns those.
     fn damage_after(&self, node: u64, end: i64, places: u64) -> Vec<(PathBuf, u64)> {
-        let disk = self.world.disk(self.nodes[node as usize - 1]);
+        let disk = self.sim.disk(self.nodes[node as usize - 1]);
         let files = disk.files().into_iter();
         let base = |path: &PathBuf| path.file_stem()?.to_str()?.parse::<i64>().ok();
         let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
@@ -336,7 +336,7 @@ impl Run {
     }
 
     fn mend(&self, node: u64, damaged: &[(PathBuf, u64)]) {
-        let disk = self.world.disk(self.nodes[node as usize - 1]);
+        let disk = self.sim.disk(self.nodes[node as usize - 1]);
         damaged.iter().for_each(|(path, at)| assert!(disk.flip_bits(path, *at, 1)));
     }
 
@@ -344,15 +344,15 @@ impl Run {
     fn check(&self, batches_min: usize) {
         self.model.borrow_mut().is_over = true;
         // The last change of leaders may have begun.
-        self.world.run_for(Duration::from_secs(1));
-        let are_equal = |_: &World| {
+        self.sim.run_for(Duration::from_secs(1));
+        let are_equal = |_: &Simulation| {
             let model = self.model.borrow();
             let mut committed = model.committed.values();
             let first = committed.next();
             committed.all(|other| Some(other) == first)
         };
-        assert!(self.world.run_until(are_equal, TIMEOUT), "a replica stays behind");
-        self.world.run_for(Duration::from_secs(2));
+        assert!(self.sim.run_until(are_equal, TIMEOUT), "a replica stays behind");
+        self.sim.run_for(Duration::from_secs(2));
         let model = self.model.borrow();
         let [first, second, third] = [1, 2, 3].map(|number| &model.contents[&number]);
         let (log_start, count) = (first.log_start, first.batches.len());
@@ -371,7 +371,7 @@ fn a_replica_that_missed_checkpoints_gets_the_very_same_entries() {
     for_seeds("-p chronik-shards --test shards a_replica_that_missed", 1, |seed| {
         let run = Run::new(seed, false);
         for _ in 0..3 {
-            let away = 1 + run.world.random() % 3;
+            let away = 1 + run.sim.random() % 3;
             run.send_away(away);
             run.restart(away);
             run.await_all(away);
@@ -390,11 +390,12 @@ fn a_replica_that_missed_hundreds_of_terms_gets_the_very_same_entries() {
         run.model.borrow_mut().taking_turns = Some([1, 2]);
         let term = |run: &Run| run.model.borrow().terms.values().copied().max();
         let many = Some(Term(term(&run).map_or(0, |term| term.0) + 300));
-        assert!(run.world.run_until(|_| term(&run) > many, TIMEOUT), "{:?}", term(&run));
+        assert!(run.sim.run_until(|_| term(&run) > many, TIMEOUT), "{:?}", term(&run));
         run.model.borrow_mut().taking_turns = None;
         let (last, _) = run.model.borrow().committed[&1];
-        let passed = |_: &World| [1, 2].iter().all(|id| run.model.borrow().flushed[id].0 > last);
-        assert!(run.world.run_until(passed, TIMEOUT), "no checkpoint passes {last}");
+        let passed =
+            |_: &Simulation| [1, 2].iter().all(|id| run.model.borrow().flushed[id].0 > last);
+        assert!(run.sim.run_until(passed, TIMEOUT), "no checkpoint passes {last}");
         for id in [1, 2] {
             run.crash(id);
             run.restart(id);
@@ -440,7 +441,7 @@ fn a_leader_stays_if_nobody_can_read_what_a_replica_lacks() {
         run.restart(3);
         let term = || run.model.borrow().terms.values().max().map_or(0, |term| term.0);
         let before = term();
-        run.world.run_for(Duration::from_secs(3));
+        run.sim.run_for(Duration::from_secs(3));
         assert!(term() - before <= 8, "{} leaders in three seconds", term() - before);
     });
 }
@@ -454,19 +455,18 @@ fn a_replica_that_lacks_deleted_entries_begins_anew() {
             run.send_away(away);
             for _ in 0..8 {
                 let id = run.nodes[away as usize - 1];
-                let kind =
-                    [CrashKind::Kill, CrashKind::PowerCut][(run.world.random() % 2) as usize];
-                let until = run.world.disk(id).operations() + 1 + run.world.random() % 60;
-                run.world.crash_at_disk_operation(id, until, kind);
+                let kind = [CrashKind::Kill, CrashKind::PowerCut][(run.sim.random() % 2) as usize];
+                let until = run.sim.disk(id).operations() + 1 + run.sim.random() % 60;
+                run.sim.crash_at_disk_operation(id, until, kind);
                 run.restart(away);
-                let down = |world: &World| !world.is_running(id);
-                assert!(run.world.run_until(down, TIMEOUT), "its disk stands still");
+                let down = |sim: &Simulation| !sim.is_running(id);
+                assert!(run.sim.run_until(down, TIMEOUT), "its disk stands still");
             }
             run.restart(away);
-            run.world.run_for(Duration::from_millis(run.world.random() % 300));
+            run.sim.run_for(Duration::from_millis(run.sim.random() % 300));
             let other = away % 3 + 1;
             run.crash(other);
-            run.world.run_for(Duration::from_millis(run.world.random() % 1_000));
+            run.sim.run_for(Duration::from_millis(run.sim.random() % 1_000));
             run.restart(other);
             run.await_all(away);
             run.await_all(other);

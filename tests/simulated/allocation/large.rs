@@ -16,7 +16,7 @@ use net::client::Client;
 use net::registry::advertised;
 use net::schema::sample::{stretched, Palette, Shape};
 use requests::text;
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use shards::config::Options;
 
 use crate::{frame, OWN};
@@ -24,7 +24,7 @@ use crate::{frame, OWN};
 const LARGE: usize = 10_000;
 
 struct Node {
-    world: World,
+    sim: Simulation,
     address: SocketAddr,
 }
 
@@ -61,9 +61,9 @@ fn allow(numbers: Range<usize>) -> Bytes {
 impl Node {
     fn with(topics: usize) -> Node {
         let machine =
-            WorldOptions { tasks_per_turn_max: 1, net_fragment: false, ..WorldOptions::default() };
-        let world = World::new(1, machine);
-        let id = world.add_node("broker", 1, async |shard| {
+            SimOptions { tasks_per_turn_max: 1, net_fragment: false, ..SimOptions::default() };
+        let sim = Simulation::new(1, machine);
+        let id = sim.add_node("broker", 1, async |shard| {
             let mut options = Options::new(shards::metadata::NodeId(1), "/data".into());
             (options.wal_budget_bytes, options.disk_reserve_bytes) = (64 << 20, 0);
             options.security.has_acls = true;
@@ -72,8 +72,8 @@ impl Node {
             let _broker = bootstrap::start(&shard, &Arc::new(options), |_| {}).await.unwrap();
             std::future::pending().await
         });
-        world.run_for(Duration::from_secs(3));
-        let node = Node { address: SocketAddr::new(world.address(id), 9092), world };
+        sim.run_for(Duration::from_secs(3));
+        let node = Node { address: SocketAddr::new(sim.address(id), 9092), sim };
         node.send(create(0..topics));
         node.send(allow(0..topics));
         node.send(frame(&FindCoordinatorRequest::default().with_key(text("g")), 1));
@@ -88,7 +88,7 @@ impl Node {
     fn send_all(&self, requests: Vec<Bytes>) -> Work {
         let result = Rc::new(Cell::new(None));
         let (address, slot) = (self.address, result.clone());
-        self.world.add_node("client", 1, move |shard| {
+        self.sim.add_node("client", 1, move |shard| {
             let (requests, slot) = (requests.clone(), slot.clone());
             async move {
                 let mut client = Client::connect(&shard, address, "test").await.unwrap();
@@ -106,7 +106,7 @@ impl Node {
         let mut longest = 0;
         loop {
             let [before, _] = OWN.get();
-            assert!(self.world.step());
+            assert!(self.sim.step());
             let [allocations, bytes] = OWN.get();
             longest = longest.max(allocations - before);
             if let Some(response) = result.take() {

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{ProduceResponse, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 use net::builder::BatchBuilder;
 use net::client::Client;
-use rt::sim::{CrashKind, World, WorldOptions};
+use rt::sim::{CrashKind, SimOptions, Simulation};
 use shards::config::{ClusterOptions, Options, PeerOptions};
 use shards::metadata::NodeId;
 
@@ -49,8 +49,8 @@ fn produce(number: i32) -> Bytes {
 }
 
 /// Sends the requests one after the other. Returns their responses and the allocations meanwhile.
-fn send(world: &World, address: SocketAddr, requests: Vec<Bytes>) -> (Vec<Bytes>, usize) {
-    let client = Job::start(world, "client", async move |shard| {
+fn send(sim: &Simulation, address: SocketAddr, requests: Vec<Bytes>) -> (Vec<Bytes>, usize) {
+    let client = Job::start(sim, "client", async move |shard| {
         let mut client = Client::connect(&shard, address, "test").await.unwrap();
         let (mut responses, [before, _]) = (Vec::with_capacity(requests.len()), OWN.get());
         for request in requests {
@@ -59,32 +59,32 @@ fn send(world: &World, address: SocketAddr, requests: Vec<Bytes>) -> (Vec<Bytes>
         }
         (responses, OWN.get()[0] - before)
     });
-    let (machine, result) = (client.node, client.finish(world, TIMEOUT));
-    world.crash(machine, CrashKind::Kill);
+    let (machine, result) = (client.node, client.finish(sim, TIMEOUT));
+    sim.crash(machine, CrashKind::Kill);
     result
 }
 
 #[test]
 fn a_replicated_batch_needs_few_allocations() {
     let machines =
-        WorldOptions { tasks_per_turn_max: 16, net_fragment: false, ..WorldOptions::default() };
-    let world = World::new(1, machines);
+        SimOptions { tasks_per_turn_max: 16, net_fragment: false, ..SimOptions::default() };
+    let sim = Simulation::new(1, machines);
     let nodes = NODES.map(|node| {
-        world.add_node(&format!("broker{node}"), 1, move |shard| async move {
+        sim.add_node(&format!("broker{node}"), 1, move |shard| async move {
             let _broker = bootstrap::start(&shard, &Arc::new(options(node)), |_| {}).await.unwrap();
             std::future::pending().await
         })
     });
-    world.run_for(Duration::from_secs(10));
-    let leader = SocketAddr::new(world.address(nodes[0]), 9092);
+    sim.run_for(Duration::from_secs(10));
+    let leader = SocketAddr::new(sim.address(nodes[0]), 9092);
     let topic = requests::placed_topic(TOPIC, PARTITIONS, &NODES);
-    send(&world, leader, vec![frame(&requests::create_topics([topic], 30_000), 4)]);
-    world.run_for(Duration::from_secs(10));
+    send(&sim, leader, vec![frame(&requests::create_topics([topic], 30_000), 4)]);
+    sim.run_for(Duration::from_secs(10));
 
     // The first requests create the segments, and let lists grow.
-    send(&world, leader, (0..2 * REQUESTS).map(produce).collect());
+    send(&sim, leader, (0..2 * REQUESTS).map(produce).collect());
     let numbers = 2 * REQUESTS..5 * REQUESTS;
-    let (responses, allocations) = send(&world, leader, numbers.clone().map(produce).collect());
+    let (responses, allocations) = send(&sim, leader, numbers.clone().map(produce).collect());
     for (number, mut response) in numbers.clone().zip(responses) {
         ResponseHeader::decode(&mut response, ProduceResponse::header_version(VERSION)).unwrap();
         let response = ProduceResponse::decode(&mut response, VERSION).unwrap();

@@ -62,7 +62,7 @@ fn a_manual_topic_moves_only_when_it_is_released_and_then_at_the_set_rate() {
         let plan = client.post(2, "/cluster/balancer/dry-run").await;
         assert_eq!(plan.matches(r#""kind":"replica""#).count(), 3, "{plan}");
     });
-    cluster.world.run_for(40 * SECOND);
+    cluster.sim.run_for(40 * SECOND);
     cluster.ask(async |client| {
         assert_eq!(replicas_on(&client, TOPIC, 4).await, 0, "it is off by default");
         assert_eq!(client.alter(1, BROKERS, "auto.balance.bytes.per.second", "300000").await, 0);
@@ -70,7 +70,7 @@ fn a_manual_topic_moves_only_when_it_is_released_and_then_at_the_set_rate() {
         client.shows(3, "/cluster/status", "node 4 has 0% of its share").await;
     });
     // The first step copies 8 MB.
-    cluster.world.run_for(12 * SECOND);
+    cluster.sim.run_for(12 * SECOND);
     cluster.ask(async |client| {
         let moves = client.request(1, "GET", "/cluster/moves").await;
         assert!(!moves.contains(r#""partitions":0"#), "{moves}");
@@ -115,10 +115,10 @@ fn a_slow_move_holds_up_neither_a_restart_nor_a_repair() {
         assert_eq!(client.alter(1, BROKERS, "auto.balance.bytes.per.second", "2048").await, 0);
         assert_eq!(client.alter(1, BROKERS, "auto.balance.enable", "true").await, 0);
     });
-    cluster.world.run_for(70 * SECOND);
+    cluster.sim.run_for(70 * SECOND);
     cluster.crash(4, CrashKind::Kill);
     cluster.revive(4);
-    cluster.world.run_for(15 * SECOND);
+    cluster.sim.run_for(15 * SECOND);
     cluster.ask(async |client| {
         assert_eq!(replicas_on(&client, TOPIC, 4).await, 1);
         client.shows(4, "/health/synced", "200 OK").await;
@@ -135,12 +135,12 @@ fn the_copy_of_a_single_compacted_replica_is_throttled_and_waits_for_no_dead_tar
         client.set(1, TOPIC, "auto.balance", "false").await;
         assert_eq!(client.alter(1, BROKERS, "auto.balance.bytes.per.second", "5000").await, 0);
     });
-    cluster.world.run_for(40 * SECOND);
+    cluster.sim.run_for(40 * SECOND);
     cluster.ask(async |client| {
         assert_eq!(client.alter(1, BROKERS, "auto.balance.enable", "true").await, 0);
         client.shows(1, "/cluster/balancer", r#""kind":"replica""#).await;
     });
-    cluster.world.run_for(30 * SECOND);
+    cluster.sim.run_for(30 * SECOND);
     let target = cluster.ask(async |client| {
         let partitions = client.partitions(1, "table").await.into_iter();
         let copied = Vec::from_iter(partitions.filter(|it| it.replica_nodes != [1]));
@@ -151,7 +151,7 @@ fn the_copy_of_a_single_compacted_replica_is_throttled_and_waits_for_no_dead_tar
         cluster.ask(async |client| client.request(1, "GET", "/cluster/allow-stop").await);
     assert!(response.contains(" 200 ") && response.contains("during any stop"), "{response}");
     cluster.crash(target as usize, CrashKind::Kill);
-    cluster.world.run_for(25 * SECOND);
+    cluster.sim.run_for(25 * SECOND);
     cluster.ask(async move |client| assert_eq!(replicas_on(&client, "table", target).await, 0));
 }
 
@@ -164,7 +164,7 @@ fn a_throttled_snapshot_goes_on_when_its_sender_no_longer_leads() {
         client.post(1, "/admin/rebalance?rate=20000").await;
         client.assign(1, "table", 0, &[1, 2, 4]).await;
     });
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     cluster.ask(async |client| {
         assert_eq!(client.partitions(1, "table").await[0].isr_nodes, [1, 2, 3], "it is throttled");
         client.post(1, "/cluster/allow-stop?node=1&maintenance=true").await;

@@ -65,8 +65,8 @@ impl ClusterClient {
 /// Starts a node again and again, and takes it down in the middle of what its disk does.
 fn interrupt(cluster: &Cluster, node: usize, times: usize) {
     for _ in 0..times {
-        let operations = 1 + cluster.world.random() % 120;
-        let kind = [CrashKind::Kill, CrashKind::PowerCut][cluster.world.random() as usize % 2];
+        let operations = 1 + cluster.sim.random() % 120;
+        let kind = [CrashKind::Kill, CrashKind::PowerCut][cluster.sim.random() as usize % 2];
         cluster.restart_until(node, operations, kind);
     }
 }
@@ -81,13 +81,13 @@ fn interrupt_switch(cluster: &Cluster, node: usize) {
     };
     let before = snapshots();
     cluster.restart(node);
-    let fetched = cluster.world.run_until(|_| snapshots() != before, Duration::from_secs(20));
+    let fetched = cluster.sim.run_until(|_| snapshots() != before, Duration::from_secs(20));
     assert!(fetched, "it takes over no snapshot");
     cluster.isolate(node);
     // It may need an election timeout to know whose snapshot it is.
-    cluster.world.run_for(Duration::from_millis(1_200));
+    cluster.sim.run_for(Duration::from_millis(1_200));
     cluster.crash(node, CrashKind::PowerCut);
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
 }
 
 /// A node lacks more commands than any log has, topics that were created and deleted among them.
@@ -120,7 +120,7 @@ fn a_node_takes_over_the_metadata_that_it_has_missed() {
         interrupt(&cluster, away, 4);
         cluster.restart(away);
         // Another one may have to offer its snapshot.
-        cluster.world.run_for(Duration::from_millis(cluster.world.random() % 600));
+        cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 600));
         cluster.crash(asked, CrashKind::Kill);
         cluster.restart(asked);
         cluster.client(move |client| async move {
@@ -166,7 +166,7 @@ fn a_replica_begins_anew_when_what_it_lacks_was_deleted() {
         let away = 1 + seed as usize % 3;
         let asked = away % 3 + 1;
         // Its records are in segments by now.
-        cluster.world.run_for(Duration::from_secs(7));
+        cluster.sim.run_for(Duration::from_secs(7));
         cluster.crash(away, CrashKind::PowerCut);
         cluster.client(move |client| async move {
             client.leaders_but(asked, "spread", away).await;
@@ -194,7 +194,7 @@ fn a_replica_begins_anew_when_what_it_lacks_was_deleted() {
                 assert_eq!(client.produce(leader, "spread", partition, "last").await, (0, 4));
             }
         });
-        cluster.world.run_for(Duration::from_secs(12));
+        cluster.sim.run_for(Duration::from_secs(12));
         let files = cluster.disk(away).files();
         let generations: Vec<u32> = files.iter().filter_map(|path| generation(path)).collect();
         assert!(generations.len() >= 3, "{files:?}");
@@ -229,13 +229,13 @@ fn pause_for_a_follower(has_other_clients: bool) -> Duration {
     cluster.disk(1).set_faults(DiskFaults { slow_by_ns: 1_000_000, ..DiskFaults::default() });
     cluster.revive(3);
     cluster.crash(2, CrashKind::Kill);
-    let began = cluster.world.now();
+    let began = cluster.sim.now();
     cluster.client(|client| async move {
         while client.produce(1, "spread", 0, "next").await.0 != 0 {
             client.shard.sleep(Duration::from_millis(20)).await;
         }
     });
-    cluster.world.now().saturating_since(began)
+    cluster.sim.now().saturating_since(began)
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn with_gap(seed: u64, partitions: usize, batches: usize, batch_bytes: usize) ->
             assert_eq!(client.produce_bytes(1, partition, batch_bytes).await, 0);
         }
     });
-    cluster.world.run_for(Duration::from_secs(12));
+    cluster.sim.run_for(Duration::from_secs(12));
     cluster
 }
 
@@ -58,7 +58,7 @@ fn time_to_catch_up(cluster: &Cluster, limit: Duration) -> Option<Duration> {
 fn under_full_load(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let (partitions, batch_bytes) = [(1, 100_000), (3, 20_000), (2, 3_000)][seed as usize % 3];
     let cluster = with_gap(seed, partitions, 60, batch_bytes);
-    mutation.inspect(|mutation| cluster.world.mutate(*mutation));
+    mutation.inspect(|mutation| cluster.sim.mutate(*mutation));
     for node in 1..=3 {
         cluster
             .disk(node)
@@ -100,10 +100,10 @@ fn the_isr_follows_a_node_although_its_groups_rest_between_two_checks() {
         assert_eq!(client.create(1, TOPIC, 1, 3).await, 0);
     });
     for _ in 0..2 {
-        cluster.world.run_for(Duration::from_secs(10));
+        cluster.sim.run_for(Duration::from_secs(10));
         cluster.crash(3, CrashKind::Kill);
         cluster.ask(async |client| client.in_sync(1, TOPIC, &[1, 2]).await);
-        cluster.world.run_for(Duration::from_secs(10));
+        cluster.sim.run_for(Duration::from_secs(10));
         assert!(time_to_catch_up(&cluster, Duration::from_secs(20)).is_some());
     }
 }

@@ -100,13 +100,13 @@ fn librdkafka_finds_a_coordinator_during_a_slow_election() {
         let cluster = with_topic(seed, 1, 3);
         let find = |node, software| time_lookup(&cluster, node, software);
         find(1, "librdkafka");
-        cluster.world.run_for(10 * SECOND);
+        cluster.sim.run_for(10 * SECOND);
         let old = find(1, "librdkafka").0 as usize;
         let (asked, other) = (old % 3 + 1, (old + 1) % 3 + 1);
         let slow = DiskFaults { slow_by_ns: 250_000_000, ..DiskFaults::default() };
         [asked, other].into_iter().for_each(|node| cluster.disk(node).set_faults(slow.clone()));
         cluster.crash(old, CrashKind::Kill);
-        cluster.world.run_for(SECOND / 10);
+        cluster.sim.run_for(SECOND / 10);
         assert_eq!(
             find(asked, "apache-kafka-java").0,
             -1,
@@ -116,7 +116,7 @@ fn librdkafka_finds_a_coordinator_during_a_slow_election() {
         assert!([asked, other].contains(&(found as usize)), "{found} after {took:?}");
 
         cluster.crash(other, CrashKind::Kill);
-        cluster.world.run_for(10 * SECOND);
+        cluster.sim.run_for(10 * SECOND);
         let (found, took) = find(asked, "librdkafka");
         assert!(found == -1 && took < SECOND, "without a majority: {found} after {took:?}");
     });
@@ -128,13 +128,13 @@ fn lookups_stop_waiting_for_an_election_that_does_not_end() {
     let cluster = with_topic(1, 1, 3);
     time_lookup(&cluster, 1, "librdkafka");
     for _ in 0..2 {
-        cluster.world.run_for(20 * SECOND);
+        cluster.sim.run_for(20 * SECOND);
         let old = time_lookup(&cluster, 1, "librdkafka").0 as usize;
         let (asked, other) = (old % 3 + 1, (old + 1) % 3 + 1);
         let slow = DiskFaults { slow_by_ns: 60_000_000_000, ..DiskFaults::default() };
         [asked, other].into_iter().for_each(|node| cluster.disk(node).set_faults(slow.clone()));
         cluster.crash(old, CrashKind::Kill);
-        cluster.world.run_for(SECOND / 10);
+        cluster.sim.run_for(SECOND / 10);
         let took = cluster.ask(async move |client| {
             let mut connection = connect_as(&client, asked, "librdkafka").await;
             let request = FindCoordinatorRequest::default().with_key("group".into());
@@ -147,7 +147,7 @@ fn lookups_stop_waiting_for_an_election_that_does_not_end() {
         assert!((6 * SECOND..8 * SECOND).contains(&took), "ten lookups took {took:?}");
 
         (1..=3).for_each(|node| cluster.disk(node).set_faults(DiskFaults::default()));
-        cluster.world.run_for(60 * SECOND);
+        cluster.sim.run_for(60 * SECOND);
         cluster.restart(old);
     }
 }
@@ -156,15 +156,15 @@ fn lookups_stop_waiting_for_an_election_that_does_not_end() {
 fn no_node_shows_an_older_epoch_or_an_unlisted_leader() {
     for_seeds(2, |seed| {
         let cluster = with_topic(seed, 3, 3);
-        cluster.world.run_for(SECOND);
+        cluster.sim.run_for(SECOND);
         let seen = watch(&cluster, Duration::from_millis(10));
         cluster.stop(1);
         cluster.revive(1);
         cluster.crash(2, CrashKind::Kill);
-        cluster.world.run_for(2 * SECOND);
+        cluster.sim.run_for(2 * SECOND);
         cluster.revive(2);
         cluster.isolate(3);
-        cluster.world.run_for(4 * SECOND);
+        cluster.sim.run_for(4 * SECOND);
         let (mut last, mut leaderless) = (BTreeMap::new(), 0);
         for (node, _, response) in seen.borrow().iter() {
             for partition in &response.topics[0].partitions {
@@ -187,10 +187,10 @@ fn a_node_is_unlisted_before_it_closes_its_connections() {
 fn stop_a_watched_node(seed: u64) {
     let cluster = with_topic(seed, 3, 3);
     let seen = watch(&cluster, Duration::from_millis(20));
-    cluster.world.run_for(SECOND);
-    let signalled = cluster.world.now();
+    cluster.sim.run_for(SECOND);
+    let signalled = cluster.sim.now();
     cluster.stop(1);
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     let last = |is_wanted: &dyn Fn(usize, &MetadataResponse) -> bool| {
         let seen = seen.borrow();
         seen.iter().rfind(|(node, _, response)| is_wanted(*node, response)).expect("a response").1
@@ -210,7 +210,7 @@ fn a_killed_node_is_listed_for_a_second() {
     let cluster = with_topic(1, 1, 3);
     cluster.crash(3, CrashKind::Kill);
     for is_listed in [true, false] {
-        cluster.world.run_for(SECOND * 3 / 4);
+        cluster.sim.run_for(SECOND * 3 / 4);
         assert_eq!(lists(&cluster.ask(async |client| client.metadata(1).await), 3), is_listed);
     }
 }
@@ -236,7 +236,7 @@ fn librdkafkas_producers_see_a_stopped_node_for_longer_than_they_cache_a_coordin
     for (seconds, to_producer, to_admin) in
         [(3, true, true), (900, true, false), (70, false, false)]
     {
-        cluster.world.run_for(seconds * SECOND);
+        cluster.sim.run_for(seconds * SECOND);
         assert_eq!(is_listed("librdkafka", Some("spread")), to_producer);
         assert_eq!(is_listed("confluent-kafka-go", None), to_admin);
         assert!(!is_listed("apache-kafka-java", Some("spread")));
@@ -297,7 +297,7 @@ fn the_last_of_two_replicas_tells_where_its_epochs_end() {
     let before = cluster.ask(async |client| client.partitions(1, "spread").await.remove(0));
     let [stopped, other] = [0, 1].map(|at| before.replica_nodes[at].0 as usize);
     cluster.stop(stopped);
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     cluster.client(move |client| async move {
         let current = client.partitions(other, "spread").await[0].leader_epoch;
         assert!(current > before.leader_epoch);

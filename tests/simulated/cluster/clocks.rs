@@ -32,8 +32,8 @@ fn a_clock_that_is_ahead_deletes_nothing() {
         }
         coordinator
     });
-    cluster.world.set_wall_clock(cluster.node(wrong), 30 * DAY_MS);
-    cluster.world.run_for(Duration::from_secs(5));
+    cluster.sim.set_wall_clock(cluster.node(wrong), 30 * DAY_MS);
+    cluster.sim.run_for(Duration::from_secs(5));
     cluster.client(move |client| async move {
         for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate() {
             assert_eq!(client.offset_at(leader, partition, EARLIEST).await, (0, 0));

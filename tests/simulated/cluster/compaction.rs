@@ -92,7 +92,7 @@ impl Table {
     }
 
     fn settle(&self) {
-        self.cluster.world.run_for(SETTLE);
+        self.cluster.sim.run_for(SETTLE);
     }
 
     /// The records of a replica in the form of [`Table::write`], without `end`.
@@ -207,11 +207,11 @@ fn retention_deletes_compacted_segments() {
 #[test]
 fn a_clock_that_was_behind_removes_no_tombstone_early() {
     let table = Table::new(3);
-    let (wrong, world) = (table.nodes[1], &table.cluster.world);
+    let (wrong, sim) = (table.nodes[1], &table.cluster.sim);
     table.cluster.ask(async |client| client.set(1, TABLE, "delete.retention.ms", "600000").await);
-    world.set_wall_clock(table.cluster.node(wrong), -24 * 3_600_000);
+    sim.set_wall_clock(table.cluster.node(wrong), -24 * 3_600_000);
     table.write("a b -a");
-    world.set_wall_clock(table.cluster.node(wrong), 0);
+    sim.set_wall_clock(table.cluster.node(wrong), 0);
     table.settle();
     assert_eq!(table.read(wrong), "b -a");
 }

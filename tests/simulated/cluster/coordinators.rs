@@ -91,7 +91,7 @@ fn a_new_coordinator_does_not_deny_offsets_that_it_has_not_loaded() {
             }
         });
         // The records have left memory, and are read slowly.
-        cluster.world.run_for(Duration::from_secs(8));
+        cluster.sim.run_for(Duration::from_secs(8));
         let dead = 1 + seed as usize % 3;
         let slow = DiskFaults { read_ns: (5_000_000, 50_000_000), ..DiskFaults::default() };
         (1..=3).for_each(|node| cluster.disk(node).set_faults(slow.clone()));
@@ -106,11 +106,11 @@ fn a_new_coordinator_does_not_deny_offsets_that_it_has_not_loaded() {
                 polls.push(begun);
             }
         }
-        cluster.world.run_for(Duration::from_secs(2));
+        cluster.sim.run_for(Duration::from_secs(2));
         // It takes its groups back a few seconds after its return.
         cluster.restart(dead);
-        let done = |_: &rt::sim::World| polls.iter().all(|done| done.get());
-        assert!(cluster.world.run_until(done, Duration::from_secs(60)), "{}", known.borrow().len());
+        let done = |_: &rt::sim::Simulation| polls.iter().all(|done| done.get());
+        assert!(cluster.sim.run_until(done, Duration::from_secs(60)), "{}", known.borrow().len());
     });
 }
 
@@ -127,8 +127,8 @@ fn groups_outlive_a_transfer_that_fails() {
         home
     });
     let heir = home % 3 + 1;
-    cluster.world.run_for(Duration::from_secs(1));
-    cluster.world.pause(cluster.node(heir));
+    cluster.sim.run_for(Duration::from_secs(1));
+    cluster.sim.pause(cluster.node(heir));
     // Only one of these partitions has the group; the node may not lead the others.
     for partition in 0..3 {
         cluster.begin_client(move |client| async move {
@@ -136,7 +136,7 @@ fn groups_outlive_a_transfer_that_fails() {
             client.post(home, &format!("{path}&partition={partition}&to={heir}")).await;
         });
     }
-    cluster.world.run_for(Duration::from_millis(100));
+    cluster.sim.run_for(Duration::from_millis(100));
     cluster.client(move |client| async move {
         let until = client.shard.now() + Duration::from_secs(6);
         let mut offset = 1;
@@ -186,7 +186,7 @@ fn a_coordinator_with_old_metadata_forgets_no_offset() {
         assert!(moved.starts_with("HTTP/1.1 200"), "{moved}");
         client.shard.sleep(Duration::from_secs(1)).await;
     });
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     cluster.client(|client| async move {
         let found = loop {
             match client.committed(3, "readers").await {
@@ -342,7 +342,7 @@ fn a_group_of_the_consumer_protocol_outlives_its_coordinators() {
             let before = told.borrow().offsets;
             let have =
                 || told.borrow().offsets.iter().zip(before).all(|(now, then)| *now > then + 2);
-            assert!(cluster.world.run_until(|_| have(), LIMIT), "{:?}", told.borrow().offsets);
+            assert!(cluster.sim.run_until(|_| have(), LIMIT), "{:?}", told.borrow().offsets);
         };
         for kind in [CrashKind::Kill, CrashKind::PowerCut, CrashKind::Kill] {
             all_advance();
@@ -352,12 +352,12 @@ fn a_group_of_the_consumer_protocol_outlives_its_coordinators() {
             cluster.revive(dead);
         }
         told.borrow_mut().is_calm = true;
-        let is_shared = |_: &rt::sim::World| {
+        let is_shared = |_: &rt::sim::Simulation| {
             let owners = &told.borrow().owners;
             owners.len() == PARTITIONS
                 && owners.values().collect::<BTreeSet<_>>().len() == CONSUMERS
         };
-        assert!(cluster.world.run_until(is_shared, LIMIT), "{:?}", told.borrow().owners);
+        assert!(cluster.sim.run_until(is_shared, LIMIT), "{:?}", told.borrow().owners);
         all_advance();
     });
 }

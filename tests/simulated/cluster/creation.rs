@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::{CrashKind, DiskFaults, DiskImage, World, WorldOptions};
+use rt::sim::{CrashKind, DiskFaults, DiskImage, SimOptions, Simulation};
 use rt::{Shard, ShardId};
 use wal::layout::Layout;
 use wal::{Flush, GroupId, Wal};
@@ -15,10 +15,10 @@ const PARTITIONS: usize = 4;
 
 /// How many replicas of partitions the logs on a disk have.
 fn replicas(disk: &DiskImage) -> usize {
-    let world = World::new(0, WorldOptions::default());
-    let reader = Job::start(&world, "reader", async |shard| count(&shard).await);
-    world.disk(reader.node).replace(disk);
-    reader.finish(&world, LIMIT)
+    let sim = Simulation::new(0, SimOptions::default());
+    let reader = Job::start(&sim, "reader", async |shard| count(&shard).await);
+    sim.disk(reader.node).replace(disk);
+    reader.finish(&sim, LIMIT)
 }
 
 async fn count(shard: &Shard) -> usize {

@@ -76,14 +76,14 @@ fn partitions_stay_writable_when_two_of_seven_nodes_die_in_turn() {
         for (records, dead) in [(1, first), (2, second)] {
             let before = cluster.ask(async move |client| client.assignments(asked).await);
             cluster.crash(dead, CrashKind::PowerCut);
-            cluster.world.run_for(15 * SECOND);
+            cluster.sim.run_for(15 * SECOND);
             assert_eq!(cluster.ask(async move |client| client.assignments(asked).await), before);
             cluster.client(move |client| async move {
                 write(&client, asked, records..records + 1).await;
                 client.await_replicas_off(asked, dead).await;
             });
         }
-        cluster.world.run_for(15 * SECOND);
+        cluster.sim.run_for(15 * SECOND);
         cluster.client(move |client| async move {
             write(&client, asked, 3..4).await;
             let voters = client.voting(asked).await;
@@ -97,12 +97,12 @@ fn nothing_moves_while_two_nodes_are_away_and_a_node_can_return_during_its_moves
     let cluster = cluster(1, 5);
     let before = cluster.ask(async |client| client.assignments(1).await);
     [4, 5].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));
-    cluster.world.run_for(30 * SECOND);
+    cluster.sim.run_for(30 * SECOND);
     cluster.client(|client| async move {
         client.shows(1, "/health", "node 4 are not reassigned: node 5 is unreachable too").await;
     });
     cluster.revive(5);
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     assert_eq!(cluster.ask(async |client| client.assignments(1).await), before);
     cluster.client(|client| async move {
         while client.assignments(1).await.iter().all(|replicas| replicas.len() == 3) {
@@ -122,7 +122,7 @@ fn a_new_controller_does_not_restart_the_delay() {
     let old = cluster.ask(async |client| client.controller(1).await);
     let (dead, asked) = (old % 5 + 1, (old + 1) % 5 + 1);
     cluster.crash(dead, CrashKind::Kill);
-    cluster.world.run_for(14 * SECOND);
+    cluster.sim.run_for(14 * SECOND);
     cluster.client(move |client| async move {
         let response = client.post(asked, &format!("/admin/transfer-leader?from={old}")).await;
         assert_ne!(client.controller(asked).await, old, "{response}");
@@ -147,12 +147,12 @@ fn an_operators_reassignment_is_not_overwritten() {
     });
     cluster.link(|_, _| Some(Link::with_round_trip(SECOND / 20)));
     cluster.crash(dead as usize, CrashKind::Kill);
-    cluster.world.run_for(19 * SECOND + SECOND / 2);
+    cluster.sim.run_for(19 * SECOND + SECOND / 2);
     for partition in 0..PARTITIONS as i32 {
         cluster.begin_client(move |client| async move {
             client.assign(controller, "moved", partition, &[first, second]).await;
         });
-        cluster.world.run_for(SECOND / 30);
+        cluster.sim.run_for(SECOND / 30);
     }
     cluster.ask(async move |client| {
         client.await_replicas_off(controller, dead as usize).await;

@@ -44,13 +44,13 @@ fn directories_are_added_whatever_interrupts_that() {
                 }
             });
             // Perhaps during a flush round.
-            cluster.world.run_for(Duration::from_millis(4_000 + cluster.world.random() % 6_000));
+            cluster.sim.run_for(Duration::from_millis(4_000 + cluster.sim.random() % 6_000));
             cluster.crash(1, CrashKind::PowerCut);
             more.set(more.get() + 1);
             for attempt in 0..12 {
                 let kind =
-                    [CrashKind::Kill, CrashKind::PowerCut][cluster.world.random() as usize % 2];
-                cluster.restart_until(1, 1 + attempt * 30 + cluster.world.random() % 30, kind);
+                    [CrashKind::Kill, CrashKind::PowerCut][cluster.sim.random() as usize % 2];
+                cluster.restart_until(1, 1 + attempt * 30 + cluster.sim.random() % 30, kind);
             }
             cluster.revive(1);
         }

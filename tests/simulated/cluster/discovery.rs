@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{CrashKind, World};
+use rt::sim::{CrashKind, Simulation};
 use shards::config::{DiscoveryOptions, Method, Options};
 
 use crate::cluster::ground::{discovering, Cluster, LIMIT};
@@ -22,8 +22,8 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-fn publish(world: &World, records: &[(&str, u16)]) {
-    world.set_services(RECORDS, Ok(records));
+fn publish(sim: &Simulation, records: &[(&str, u16)]) {
+    sim.set_services(RECORDS, Ok(records));
 }
 
 /// The server fails for a minute and knows no records for half a minute. Then they appear one after the other,
@@ -37,24 +37,24 @@ fn records_that_appear_late_lead_to_one_cluster() {
             (0..3).for_each(|place| starts[order[place]] = seconds(90 + 20 * place as u64));
         }
         let cluster = Cluster::with_options(seed, &starts, discovering);
-        cluster.world.set_services(RECORDS, Err("SERVFAIL"));
-        cluster.world.run_for(seconds(60));
-        publish(&cluster.world, &[]);
-        cluster.world.run_for(seconds(30));
+        cluster.sim.set_services(RECORDS, Err("SERVFAIL"));
+        cluster.sim.run_for(seconds(60));
+        publish(&cluster.sim, &[]);
+        cluster.sim.run_for(seconds(30));
         let mut records = Vec::new();
         for node in order {
             if !records.is_empty() {
-                cluster.world.run_for(seconds(20));
+                cluster.sim.run_for(seconds(20));
             }
             // Nodes without a record call the others. So all meet as soon as two have one.
             let have_met = records.len() == 2 && starts == [Duration::ZERO; 3];
             assert_eq!(cluster.serves(), have_met, "{records:?} are all that the nodes know");
             records.push(ALL[node]);
-            publish(&cluster.world, &records);
+            publish(&cluster.sim, &records);
         }
-        let complete = cluster.world.now();
+        let complete = cluster.sim.now();
         cluster.await_starts(1);
-        assert!(cluster.world.now() - complete <= READY_LIMIT);
+        assert!(cluster.sim.now() - complete <= READY_LIMIT);
         cluster.id();
         cluster.client(|client| async move {
             client.acquainted(3).await;
@@ -65,7 +65,7 @@ fn records_that_appear_late_lead_to_one_cluster() {
             cluster.crash(node, CrashKind::PowerCut);
         }
         // The members remember each other.
-        cluster.world.set_services(RECORDS, Err("SERVFAIL"));
+        cluster.sim.set_services(RECORDS, Err("SERVFAIL"));
         for node in 1..=3 {
             cluster.restart(node);
         }
@@ -86,7 +86,7 @@ fn a_member_whose_raft_port_leaves_its_record_stays_connected() {
                 3 * u16::from(node == 1 && is_seen.get());
             options
         });
-        publish(&cluster.world, &ALL[..3]);
+        publish(&cluster.sim, &ALL[..3]);
         cluster.await_starts(1);
         cluster.client(|client| async move {
             client.acquainted(3).await;
@@ -96,7 +96,7 @@ fn a_member_whose_raft_port_leaves_its_record_stays_connected() {
         has_moved.set(true);
         cluster.restart(1);
         cluster.await_start_of(1, 2);
-        cluster.world.run_for(seconds(10));
+        cluster.sim.run_for(seconds(10));
         cluster.crash(3, CrashKind::Kill);
         cluster.client(|client| async move {
             client.leaders_but(1, "spread", 3).await;
@@ -109,10 +109,10 @@ fn a_member_whose_raft_port_leaves_its_record_stays_connected() {
 #[test]
 fn a_record_without_a_node_keeps_the_gate_closed() {
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], discovering);
-    publish(&cluster.world, &[ALL[0], ALL[1], ALL[2], ("nobody", 9093)]);
-    cluster.world.run_for(seconds(20));
+    publish(&cluster.sim, &[ALL[0], ALL[1], ALL[2], ("nobody", 9093)]);
+    cluster.sim.run_for(seconds(20));
     assert!(!cluster.serves());
-    publish(&cluster.world, &ALL[..3]);
+    publish(&cluster.sim, &ALL[..3]);
     cluster.await_starts(1);
     cluster.id();
 }
@@ -122,7 +122,7 @@ fn a_record_without_a_node_keeps_the_gate_closed() {
 fn nodes_that_are_not_expected_join() {
     let times = [0, 0, 0, 0, 20].map(seconds);
     let cluster = Cluster::with_options(2, &times, discovering);
-    publish(&cluster.world, &ALL[..4]);
+    publish(&cluster.sim, &ALL[..4]);
     cluster.await_starts(1);
     cluster.id();
     cluster.client(|client| async move { client.acquainted(5).await });
@@ -138,9 +138,9 @@ fn pods_that_are_added_found_nothing() {
         options
     };
     let cluster = Cluster::with_options(3, &[0, 20, 0, 0, 0].map(seconds), pods);
-    publish(&cluster.world, &ALL[2..]);
-    cluster.world.run_for(seconds(20));
-    publish(&cluster.world, &ALL);
+    publish(&cluster.sim, &ALL[2..]);
+    cluster.sim.run_for(seconds(20));
+    publish(&cluster.sim, &ALL);
     assert!(!cluster.serves());
     cluster.await_starts(1);
     cluster.id();
@@ -168,10 +168,10 @@ fn a_domain_is_renamed() {
     let publish = |domain| {
         let hosts = [1, 2, 3].map(|node| host(node, domain));
         let records = hosts.each_ref().map(|host| (host.as_str(), 9093));
-        cluster.world.set_services(&format!("_chronik-raft._tcp.domain{domain}."), Ok(&records));
+        cluster.sim.set_services(&format!("_chronik-raft._tcp.domain{domain}."), Ok(&records));
         (1..=3).for_each(|node| {
             let place = Some(cluster.node(node));
-            cluster.world.set_name(&host(node, domain), place);
+            cluster.sim.set_name(&host(node, domain), place);
         });
     };
     publish(0);
@@ -190,8 +190,8 @@ fn a_domain_is_renamed() {
     domain.set(2);
     for node in 1..=3 {
         cluster.crash(node, CrashKind::Kill);
-        cluster.world.set_name(&host(node, 0), None);
-        cluster.world.set_name(&host(node, 1), None);
+        cluster.sim.set_name(&host(node, 0), None);
+        cluster.sim.set_name(&host(node, 1), None);
     }
     publish(2);
     (1..=3).for_each(|node| cluster.restart(node));
@@ -217,9 +217,9 @@ fn a_node_gives_up_if_that_is_wanted() {
         options
     };
     let cluster = Cluster::with_options(5, &[Duration::ZERO], short_timeout);
-    publish(&cluster.world, &ALL[..2]);
+    publish(&cluster.sim, &ALL[..2]);
     let reason = cluster.await_refusal_of(1);
-    assert!(cluster.world.now() >= rt::Instant::from_nanos(0) + LIMIT / 2);
+    assert!(cluster.sim.now() >= rt::Instant::from_nanos(0) + LIMIT / 2);
     for part in ["belongs to no cluster after 30s", "no node responds at broker2:9093"] {
         assert!(reason.contains(part), "{reason}");
     }

@@ -30,9 +30,9 @@ fn cluster(seed: u64, mutation: Option<Mutation>, tune: fn(&mut Options)) -> Clu
             tune(&mut options);
             options
         });
-    mutation.inspect(|mutation| cluster.world.mutate(*mutation));
+    mutation.inspect(|mutation| cluster.sim.mutate(*mutation));
     for node in 1..=3 {
-        cluster.world.disk_at(cluster.node(node), SECOND);
+        cluster.sim.disk_at(cluster.node(node), SECOND);
     }
     cluster.await_starts(1);
     cluster.ask(async |client| {
@@ -85,7 +85,7 @@ fn slow_disk(seed: u64, mutation: Option<Mutation>) -> Outcome {
     let (directory, is_hanging) =
         [(SECOND, true), ("/data", false), (SECOND, false), ("/data", true)][seed as usize % 4];
     let disk = match directory {
-        SECOND => cluster.world.disk_at(cluster.node(sick), SECOND),
+        SECOND => cluster.sim.disk_at(cluster.node(sick), SECOND),
         _ => cluster.disk(sick),
     };
     produce_for(&cluster, asked, 2, BATCH_BYTES);
@@ -116,12 +116,12 @@ fn healthy_nodes_take_over_from_a_slow_or_hanging_disk() {
 fn a_follower_stays_in_sync_on_its_healthy_disk() {
     let cluster = cluster(1, None, |options| options.more_data_dirs = vec![SECOND.into()]);
     // With one shard, the second disk has no write-ahead log.
-    cluster.world.set_shards(cluster.node(3), 1);
+    cluster.sim.set_shards(cluster.node(3), 1);
     cluster.crash(3, CrashKind::Kill);
     cluster.restart(3);
     produce_for(&cluster, 1, 10, 4_500);
     cluster.ask(async |client| client.settled(1).await);
-    let second = cluster.world.disk_at(cluster.node(3), SECOND);
+    let second = cluster.sim.disk_at(cluster.node(3), SECOND);
     second.set_model(DeviceModel { bytes_per_second: 15_000, ..DeviceModel::VIRTUAL_DISK });
     for _ in 0..2 {
         produce_for(&cluster, 1, 40, 4_500);
@@ -131,7 +131,7 @@ fn a_follower_stays_in_sync_on_its_healthy_disk() {
     assert!((1..PARTITIONS).contains(&in_sync), "{partitions:?}");
     second.set_model(DeviceModel::VIRTUAL_DISK);
     // The write in flight, of up to 1 MiB, keeps the time that the old model gave it.
-    cluster.world.run_for(Duration::from_secs(70));
+    cluster.sim.run_for(Duration::from_secs(70));
     cluster.ask(async |client| client.in_sync(1, TOPIC, &[1, 2, 3]).await);
 }
 
@@ -141,7 +141,7 @@ fn with_cordoned_disk(seed: u64) -> Cluster {
         options.more_data_dirs = vec![SECOND.into()];
         options.settings = options.settings.clone().with("cordoned.log.dirs", SECOND).unwrap();
     });
-    cluster.world.set_shards(cluster.node(3), 1);
+    cluster.sim.set_shards(cluster.node(3), 1);
     cluster.crash(3, CrashKind::Kill);
     cluster.restart(3);
     produce_for(&cluster, 1, 2, BATCH_BYTES);
@@ -154,14 +154,14 @@ fn a_hanging_disk_that_is_cordoned_and_empty_costs_no_leadership() {
     for state in [DiskState::WritesHang, DiskState::Hangs] {
         let cluster = with_cordoned_disk(1);
         let leads = || cluster.ask(async |client| client.leaders(1, TOPIC).await.contains(&3));
-        cluster.world.disk_at(cluster.node(3), SECOND).set_state(state);
-        cluster.world.run_for(Duration::from_secs(70));
+        cluster.sim.disk_at(cluster.node(3), SECOND).set_state(state);
+        cluster.sim.run_for(Duration::from_secs(70));
         assert!(leads(), "{state:?}");
         assert!(produce_for(&cluster, 1, 2, BATCH_BYTES) < Duration::from_millis(100));
         let uncordon =
             async |client: ClusterClient| client.alter(3, (4, "3"), "cordoned.log.dirs", "").await;
         assert_eq!(cluster.ask(uncordon), 0);
-        cluster.world.run_for(Duration::from_secs(10));
+        cluster.sim.run_for(Duration::from_secs(10));
         assert!(!leads(), "{state:?}: new replicas may need the disk now");
     }
 }
@@ -169,10 +169,10 @@ fn a_hanging_disk_that_is_cordoned_and_empty_costs_no_leadership() {
 #[test]
 fn an_idle_disk_whose_writes_hang_or_fail_is_noticed_even_if_it_is_full() {
     let cluster = cluster(1, None, |options| options.more_data_dirs = vec![SECOND.into()]);
-    let disk = cluster.world.disk_at(cluster.node(3), SECOND);
+    let disk = cluster.sim.disk_at(cluster.node(3), SECOND);
     let is_reported_after = |faults: DiskFaults, seconds| {
         disk.set_faults(faults);
-        cluster.world.run_for(Duration::from_secs(seconds));
+        cluster.sim.run_for(Duration::from_secs(seconds));
         health(&cluster, 3).contains(&format!("the disk of {SECOND} "))
     };
     let fine = DiskFaults::default;
@@ -262,13 +262,13 @@ fn the_batches_that_wait_for_a_hanging_follower_leave_memory_to_other_partitions
             client.produce_batch(1, "stalled", partition, batch(LONG_BYTES)).await;
         });
     }
-    cluster.world.run_for(Duration::from_secs(2));
-    let began = cluster.world.now();
+    cluster.sim.run_for(Duration::from_secs(2));
+    let began = cluster.sim.now();
     cluster.ask(async |client| round(&client, 1, BATCH_BYTES).await);
-    let waited = cluster.world.now().saturating_since(began);
+    let waited = cluster.sim.now().saturating_since(began);
     assert!(waited < Duration::from_secs(1), "{waited:?}");
     cluster.disk(2).set_state(DiskState::Working);
-    cluster.world.run_for(Duration::from_secs(20));
+    cluster.sim.run_for(Duration::from_secs(20));
     cluster.ask(async move |client| {
         let expected = batch(LONG_BYTES).build().unwrap().body();
         for (partition, node) in (0..STALLED).flat_map(|it| [(it, 1), (it, 2)]) {

@@ -32,14 +32,14 @@ fn nodes_found_and_join_in_any_order_and_after_a_power_cut() {
         };
         let starts = [0, 1, 2, 3].map(|node| Duration::from_secs((node + seed / 2) % 4 * 3));
         let cluster = Cluster::with_options(seed, &starts, options);
-        let last = cluster.world.now() + starts[..3].iter().copied().max().expect("three");
+        let last = cluster.sim.now() + starts[..3].iter().copied().max().expect("three");
         (1..=3).for_each(|node| cluster.await_start_of(node, 1));
-        assert!(cluster.world.now() - last <= Duration::from_secs(3));
+        assert!(cluster.sim.now() - last <= Duration::from_secs(3));
         cluster.await_starts(1);
         (1..=4).for_each(|node| cluster.crash(node, CrashKind::PowerCut));
         for node in (1..=4).rev() {
             cluster.restart(node);
-            cluster.world.run_for(Duration::from_secs(1));
+            cluster.sim.run_for(Duration::from_secs(1));
         }
         cluster.await_starts(2);
         cluster.id();
@@ -66,7 +66,7 @@ fn a_node_that_founds_alone_keeps_what_gossip_finds_meanwhile() {
 fn nodes_that_expect_no_number_found_nothing() {
     let options = |node, _| told(node, &[1, 2, 3], 0, 9093);
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], options);
-    cluster.world.run_for(Duration::from_secs(40));
+    cluster.sim.run_for(Duration::from_secs(40));
     assert!(!cluster.serves());
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use net::batch::Batches;
 use net::builder::BatchBuilder;
 use net::records::DecompressedRecords;
-use rt::sim::{CrashKind, DiskFaults, World};
+use rt::sim::{CrashKind, DiskFaults, Simulation};
 
 use crate::cluster::client::{fetch_request, produce_request, ClusterClient};
 use crate::cluster::ground::{Cluster, LIMIT};
@@ -34,7 +34,7 @@ pub fn with_records(seed: u64, records: i64) -> Cluster {
     });
     // Until then followers do not know that the last records are committed. With odd seeds, the groups rest.
     let pause_ms = if seed.is_multiple_of(2) { 500 } else { 3000 };
-    cluster.world.run_for(Duration::from_millis(pause_ms));
+    cluster.sim.run_for(Duration::from_millis(pause_ms));
     cluster
 }
 
@@ -139,7 +139,7 @@ fn a_follower_that_is_cut_off_does_not_end_the_log() {
             }
         }
     });
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     cluster.client(|client| async move {
         for partition in 0..3 {
             let mut position = 4;
@@ -179,9 +179,9 @@ fn a_follower_that_is_truncated_serves_only_committed_records() {
             cluster
                 .begin_client(move |client| async move { client.read_from_node_1(first..7).await })
         });
-        cluster.world.heal_all();
-        let have_read = |_: &World| consumers.iter().all(|done| done.get());
-        assert!(cluster.world.run_until(have_read, LIMIT), "node 1 does not serve the new records");
+        cluster.sim.heal_all();
+        let have_read = |_: &Simulation| consumers.iter().all(|done| done.get());
+        assert!(cluster.sim.run_until(have_read, LIMIT), "node 1 does not serve the new records");
     });
 }
 
@@ -193,14 +193,14 @@ fn a_node_that_is_left_alone_refuses_writes_and_serves_reads() {
         let left = 1 + seed as usize % 3;
         if seed == 1 {
             // A node that was silent before its process ended.
-            cluster.world.pause(cluster.node(1 + left % 3));
-            cluster.world.run_for(Duration::from_secs(3));
+            cluster.sim.pause(cluster.node(1 + left % 3));
+            cluster.sim.run_for(Duration::from_secs(3));
         }
         for dead in (1..=3).filter(|node| *node != left) {
             cluster.crash(dead, CrashKind::Kill);
-            cluster.world.resume(cluster.node(dead));
+            cluster.sim.resume(cluster.node(dead));
         }
-        cluster.world.run_for(Duration::from_secs(5));
+        cluster.sim.run_for(Duration::from_secs(5));
         cluster.client(move |client| async move {
             let partitions = client.partition_leaders(left, "spread").await;
             let led = partitions.iter().position(|leader| *leader == left as i32);
@@ -228,7 +228,7 @@ fn a_leader_that_is_cut_off_gives_way() {
     let cluster = with_records(5, 2);
     let isolated = 2;
     cluster.isolate(isolated);
-    cluster.world.run_for(Duration::from_secs(5));
+    cluster.sim.run_for(Duration::from_secs(5));
     cluster.client(move |client| async move {
         let leaders = client.partition_leaders(isolated, "spread").await;
         assert!(!leaders.contains(&(isolated as i32)), "{leaders:?}");
@@ -236,7 +236,7 @@ fn a_leader_that_is_cut_off_gives_way() {
         assert_eq!(client.metadata(isolated).await.brokers.len(), 3);
         write(&client, isolated, 2..3).await;
     });
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     cluster.client(move |client| async move {
         client.in_sync(isolated, "spread", &[1, 2, 3]).await;
         while client.fetch(isolated, "spread", 0, 0, 11).await.records < 3 {
@@ -284,7 +284,7 @@ fn a_node_that_hangs_is_replaced_soon() {
         let hung = 1 + seed as usize % 3;
         let is_paused = seed == 2;
         match is_paused {
-            true => cluster.world.pause(cluster.node(hung)),
+            true => cluster.sim.pause(cluster.node(hung)),
             false => cluster.disk(hung).set_faults(DiskFaults {
                 slow_by_ns: Duration::from_secs(8).as_nanos() as u64,
                 ..DiskFaults::default()
@@ -310,7 +310,7 @@ fn a_node_that_hangs_is_replaced_soon() {
                 assert_eq!(client.end(leader, "spread", hung - 1).await, (0, 2));
             }
         });
-        cluster.world.resume(cluster.node(hung));
+        cluster.sim.resume(cluster.node(hung));
         cluster.disk(hung).set_faults(DiskFaults::default());
         cluster.client(move |client| async move { client.settled(hung).await });
     }
@@ -387,12 +387,12 @@ fn retention_frees_the_disks_of_a_majority() {
         client.in_sync(1, "spread", &[1, 2, 3]).await;
     });
     // All of it is in segments.
-    cluster.world.run_for(Duration::from_secs(12));
+    cluster.sim.run_for(Duration::from_secs(12));
     for full in 2..=3 {
         let space = cluster.disk(full).space();
         cluster.disk(full).set_capacity(space.total_bytes - space.available_bytes + (300 << 10));
     }
-    cluster.world.run_for(Duration::from_secs(2));
+    cluster.sim.run_for(Duration::from_secs(2));
     let value = "x".repeat(40_000);
     cluster.client(move |client| async move {
         let until = client.shard.now() + Duration::from_secs(10);

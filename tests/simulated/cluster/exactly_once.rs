@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::builder::{BatchBuilder, Marker};
-use rt::sim::{assert_revealed, CrashKind, DiskFaults, World, WorldOptions};
+use rt::sim::{assert_revealed, CrashKind, DiskFaults, SimOptions, Simulation};
 use rt::Mutation;
 use shards::config::Options;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
@@ -61,7 +61,7 @@ fn stage(
     let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], move |node, nodes| {
         busy_options(node, nodes, coordinator_replicas)
     });
-    mutation.into_iter().for_each(|mutation| cluster.world.mutate(mutation));
+    mutation.into_iter().for_each(|mutation| cluster.sim.mutate(mutation));
     cluster.await_starts(1);
     cluster.client(create_topics);
     Stage { cluster, nodes, history: History::new(0, 0) }
@@ -356,12 +356,12 @@ fn interrupt_compaction(seed: u64, mutation: Option<Mutation>) -> Result<usize, 
     for _ in 0..20 {
         let (cluster, id) = (&stage.cluster, stage.cluster.node(1));
         let kind = if stage.below(0, 2) == 0 { CrashKind::Kill } else { CrashKind::PowerCut };
-        cluster.world.crash_at_disk_operation(
+        cluster.sim.crash_at_disk_operation(
             id,
             cluster.disk(1).operations() + stage.below(1, 300),
             kind,
         );
-        if cluster.world.run_until(|world| !world.is_running(id), Duration::from_secs(4)) {
+        if cluster.sim.run_until(|sim| !sim.is_running(id), Duration::from_secs(4)) {
             cluster.revive(1);
         }
     }
@@ -438,9 +438,9 @@ fn records_are_deleted_under_an_open_transaction() {
 /// appended a marker just before, and the partition takes its repetition for done.
 #[test]
 fn groups_that_are_loaded_get_the_marker_that_is_not_committed_yet() {
-    let (world, found) = (World::new(1, WorldOptions::default()), Rc::new(Cell::new(None)));
+    let (sim, found) = (Simulation::new(1, SimOptions::default()), Rc::new(Cell::new(None)));
     let told = found.clone();
-    world.add_node("broker", 1, move |shard| {
+    sim.add_node("broker", 1, move |shard| {
         let told = told.clone();
         async move {
             let options = Arc::new(Options::new(shards::metadata::NodeId(1), "/data".into()));
@@ -465,7 +465,7 @@ fn groups_that_are_loaded_get_the_marker_that_is_not_committed_yet() {
             told.set(Some(client.stable_offset("a").await));
         }
     });
-    world.run_until(|_| found.get().is_some(), LIMIT);
+    sim.run_until(|_| found.get().is_some(), LIMIT);
     assert_eq!(found.get(), Some(7));
 }
 
@@ -492,7 +492,7 @@ fn lose_a_decision(seed: u64, mutation: Option<Mutation>) -> Result<(), String> 
             history.borrow_mut().finished += 1;
         }
     });
-    stage.cluster.world.run_until(|_| found.borrow().is_some(), LIMIT);
+    stage.cluster.sim.run_until(|_| found.borrow().is_some(), LIMIT);
     let coordinator = found.take().unwrap();
     stage
         .cluster

@@ -39,7 +39,7 @@ impl Stage {
         let nodes = if seed % 4 == 3 { 5 } else { 3 };
         let cluster = Cluster::new(seed, nodes);
         if let Some(mutation) = mutation {
-            cluster.world.mutate(mutation);
+            cluster.sim.mutate(mutation);
         }
         Stage::on(cluster, nodes, if seed.is_multiple_of(8) { 5.min(nodes) } else { 3 })
     }
@@ -85,7 +85,7 @@ impl Stage {
     }
 
     pub fn below(&self, low: u64, high: u64) -> u64 {
-        low + self.cluster.world.random() % (high - low + 1)
+        low + self.cluster.sim.random() % (high - low + 1)
     }
 
     pub fn any_node(&self) -> usize {
@@ -103,7 +103,7 @@ impl Stage {
     /// Runs for a time, or until a rule is broken.
     pub fn run_for(&self, low_ms: u64, high_ms: u64) -> Result<(), String> {
         let time = Duration::from_millis(self.below(low_ms, high_ms));
-        self.cluster.world.run_until(|_| self.history.borrow().violation.is_some(), time);
+        self.cluster.sim.run_until(|_| self.history.borrow().violation.is_some(), time);
         self.history.borrow().violation.clone().map_or(Ok(()), Err)
     }
 
@@ -133,7 +133,7 @@ impl Stage {
             0..=2 => self.crash_some()?,
             3 => self.crash_all()?,
             4 => self.crash_at_any_moment(self.any_node())?,
-            5 => self.cluster.world.pause(self.cluster.node(self.any_node())),
+            5 => self.cluster.sim.pause(self.cluster.node(self.any_node())),
             6 => self.cluster.isolate(self.any_node()),
             7..=8 => self.cut_links(),
             9 => self.flap()?,
@@ -181,8 +181,8 @@ impl Stage {
             let id = self.cluster.node(node);
             let at = self.cluster.disk(node).operations() + self.below(1, most / 10);
             match self.below(0, 1) {
-                0 => self.cluster.world.crash_after_polls(id, self.below(0, most), self.kind()),
-                _ => self.cluster.world.crash_at_disk_operation(id, at, self.kind()),
+                0 => self.cluster.sim.crash_after_polls(id, self.below(0, most), self.kind()),
+                _ => self.cluster.sim.crash_at_disk_operation(id, at, self.kind()),
             }
             self.run_for(100, 700)?;
             self.restart_stopped();
@@ -209,7 +209,7 @@ impl Stage {
             self.cluster.block(one, other);
             self.cluster.block(other, one);
             self.run_for(50, 1_500)?;
-            self.cluster.world.heal_all();
+            self.cluster.sim.heal_all();
             self.run_for(10, 700)?;
         }
         Ok(())
@@ -222,7 +222,7 @@ impl Stage {
     }
 
     pub fn slow_network(&self) {
-        self.cluster.world.set_network((DELAY_NS.0, 30_000_000), 300);
+        self.cluster.sim.set_network((DELAY_NS.0, 30_000_000), 300);
     }
 
     /// Leaves a disk about as much free space as the reserve.
@@ -234,26 +234,26 @@ impl Stage {
 
     pub fn jump_clock(&self) {
         let offset_ms = self.below(0, 2 * HOUR_MS) as i64 - HOUR_MS as i64;
-        self.cluster.world.set_wall_clock(self.cluster.node(self.any_node()), offset_ms);
+        self.cluster.sim.set_wall_clock(self.cluster.node(self.any_node()), offset_ms);
     }
 
     /// Sets all clocks to the same time, and none of them back.
     pub fn align_clocks(&self) {
         for node in 1..=self.nodes {
-            self.cluster.world.set_wall_clock(self.cluster.node(node), HOUR_MS as i64);
+            self.cluster.sim.set_wall_clock(self.cluster.node(node), HOUR_MS as i64);
         }
     }
 
     /// Ends all faults but stopped nodes and false clocks.
     pub fn heal(&self) {
-        let world = &self.cluster.world;
-        world.heal_all();
-        world.set_network(DELAY_NS, 0);
+        let sim = &self.cluster.sim;
+        sim.heal_all();
+        sim.set_network(DELAY_NS, 0);
         for node in 1..=self.nodes {
             let id = self.cluster.node(node);
-            world.resume(id);
-            world.crash_after_polls(id, u64::MAX / 2, CrashKind::Kill);
-            world.crash_at_disk_operation(id, u64::MAX, CrashKind::Kill);
+            sim.resume(id);
+            sim.crash_after_polls(id, u64::MAX / 2, CrashKind::Kill);
+            sim.crash_at_disk_operation(id, u64::MAX, CrashKind::Kill);
             for disk in self.cluster.disks(node) {
                 disk.set_faults(DiskFaults::default());
                 disk.set_capacity(DISK_BYTES);
@@ -270,7 +270,7 @@ impl Stage {
         self.history.borrow_mut().finish = true;
         let finished = |history: &History| history.finished == history.clients;
         let over = |history: &History| history.violation.is_some() || finished(history);
-        self.cluster.world.run_until(|_| over(&self.history.borrow()), SETTLE_LIMIT);
+        self.cluster.sim.run_until(|_| over(&self.history.borrow()), SETTLE_LIMIT);
         if let Some(violation) = &self.history.borrow().violation {
             return Err(violation.clone());
         }
@@ -291,7 +291,7 @@ impl Stage {
                 history.borrow_mut().violate(what);
             }
         });
-        let read = self.cluster.world.run_until(|_| done.get(), SETTLE_LIMIT);
+        let read = self.cluster.sim.run_until(|_| done.get(), SETTLE_LIMIT);
         match &self.history.borrow().violation {
             Some(violation) => Err(violation.clone()),
             None if !read => Err("STUCK: not every replica can be read to its end".to_owned()),

@@ -48,7 +48,7 @@ fn metric(cluster: &Cluster, node: usize, name: &str) -> usize {
 fn stored(cluster: &Cluster, node: usize) -> String {
     cluster.crash(node, CrashKind::Kill);
     cluster.revive(node);
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     let request = fetch_request(TOPIC, 0, 0);
     let response = cluster.ask(async move |client| client.call(node, &request, 11).await);
     let mut bytes = response.responses[0].partitions[0].records.clone().unwrap_or_default();
@@ -69,7 +69,7 @@ fn a_move_copies_the_batches_of_the_disk() {
                 assert_eq!(client.produce(1, TOPIC, 0, &value(letter, 3_000)).await.0, 0);
             }
         });
-        cluster.world.run_for(wait * SECOND);
+        cluster.sim.run_for(wait * SECOND);
         cluster.edit_memory(1, TOPIC, move |bytes| bytes[place] ^= 1);
         cluster.client(|client| async move {
             client.assign(1, TOPIC, 0, &[2]).await;
@@ -86,13 +86,13 @@ fn produce_spoiled(cluster: &Cluster, bytes: usize, spoil: impl Fn()) -> i16 {
     [2, 3].into_iter().for_each(|node| cluster.block(1, node));
     let producing =
         cluster.job(async move |client| client.produce(1, TOPIC, 0, &value('b', bytes)).await.0);
-    cluster.world.run_for(SECOND / 10);
+    cluster.sim.run_for(SECOND / 10);
     spoil();
     for node in [2, 3] {
-        cluster.world.cut_connections(cluster.node(1), cluster.node(node));
+        cluster.sim.cut_connections(cluster.node(1), cluster.node(node));
     }
-    cluster.world.heal_all();
-    producing.finish(&cluster.world, LIMIT)
+    cluster.sim.heal_all();
+    producing.finish(&cluster.sim, LIMIT)
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn a_batch_that_is_corrupt_on_the_disk_too_fails_its_request() {
         assert_eq!(flipped.count(), 1);
     };
     assert_ne!(produce_spoiled(&cluster, 200, spoil), 0);
-    cluster.world.run_for(20 * SECOND);
+    cluster.sim.run_for(20 * SECOND);
     assert_eq!(metric(&cluster, 1, REFILLED), 1);
     cluster.client(|client| async move {
         let leader = client.leaders(2, TOPIC).await[0];

@@ -44,11 +44,11 @@ fn nodes_that_are_told_one_of_them_found_a_cluster() {
     let late = Duration::from_secs(10);
     let times = [Duration::ZERO, Duration::ZERO, late, late * 2];
     let cluster = Cluster::with_options(1, &times, gossiping(&[1]));
-    let third_start = cluster.world.now() + late;
-    cluster.world.run_for(late);
+    let third_start = cluster.sim.now() + late;
+    cluster.sim.run_for(late);
     assert!(!cluster.serves(), "two of three are not enough");
     (1..=3).for_each(|node| cluster.await_start_of(node, 1));
-    assert!(cluster.world.now() - third_start <= READY_LIMIT);
+    assert!(cluster.sim.now() - third_start <= READY_LIMIT);
     cluster.await_starts(1);
     cluster.id();
     cluster.client(|client| async move {
@@ -71,13 +71,13 @@ fn two_halves_of_a_cut_network_found_nothing() {
     for cut_ms in [0, 300, 2_000] {
         let starts = [Duration::from_millis(100); 6];
         let cluster = Cluster::with_options(cut_ms, &starts, gossiping(&[1, 4]));
-        cluster.world.run_for(Duration::from_millis(cut_ms));
+        cluster.sim.run_for(Duration::from_millis(cut_ms));
         for (one, other) in (1..=3).flat_map(|one| (4..=6).map(move |other| (one, other))) {
             cluster.block(one, other);
             cluster.block(other, one);
         }
-        cluster.world.run_for(Duration::from_secs(20));
-        cluster.world.heal_all();
+        cluster.sim.run_for(Duration::from_secs(20));
+        cluster.sim.heal_all();
         cluster.await_starts(1);
         cluster.id();
     }
@@ -97,11 +97,11 @@ fn a_node_that_moves_before_there_is_a_cluster_keeps_nobody_waiting() {
     };
     let late = Duration::from_secs(10);
     let cluster = Cluster::with_options(1, &[Duration::ZERO, Duration::ZERO, late], moving);
-    cluster.world.set_name("former", Some(cluster.node(2)));
-    cluster.world.run_for(late / 2);
+    cluster.sim.set_name("former", Some(cluster.node(2)));
+    cluster.sim.run_for(late / 2);
     cluster.crash(2, CrashKind::Kill);
-    cluster.world.set_name("former", None);
-    cluster.world.set_name("latter", Some(cluster.node(2)));
+    cluster.sim.set_name("former", None);
+    cluster.sim.set_name("latter", Some(cluster.node(2)));
     place.set("latter");
     cluster.restart(2);
     cluster.await_starts(1);
@@ -114,12 +114,12 @@ fn invented_nodes_keep_nobody_from_joining() {
     let late = Duration::from_secs(20);
     let times = [Duration::ZERO, Duration::ZERO, Duration::ZERO, late];
     let cluster = Cluster::with_options(1, &times, with_key(&[1], None));
-    let begun = cluster.world.now();
+    let begun = cluster.sim.now();
     (1..=3).for_each(|node| cluster.await_start_of(node, 1));
-    cluster.world.add_node("stranger", 1, invent);
-    cluster.world.run_until(|world| world.now() - begun >= late, late);
+    cluster.sim.add_node("stranger", 1, invent);
+    cluster.sim.run_until(|sim| sim.now() - begun >= late, late);
     cluster.await_start_of(4, 1);
-    assert!(cluster.world.now() - begun - late <= READY_LIMIT);
+    assert!(cluster.sim.now() - begun - late <= READY_LIMIT);
 }
 
 async fn invent(shard: Shard) {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use rt::sim::{CrashKind, Disk, DiskImage, Link, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, Disk, DiskImage, Link, NodeId, SimOptions, Simulation};
 use rt::{Shard, ShardId};
 use shards::config::{
     ClusterOptions, DiscoveryOptions, FlushMode, Method, Options, PeerOptions, Settings, Timings,
@@ -88,8 +88,8 @@ impl Drop for Brokers {
 }
 
 pub struct Cluster {
-    pub world: World,
-    /// Dropped after the world.
+    pub sim: Simulation,
+    /// Dropped after the simulation.
     _brokers: Brokers,
     /// Broker ids are 1, 2, ...
     nodes: Vec<NodeId>,
@@ -207,22 +207,22 @@ impl Cluster {
         net_fragment: bool,
         options: impl Fn(usize, usize) -> Options + Clone + 'static,
     ) -> Cluster {
-        let machines = WorldOptions {
+        let machines = SimOptions {
             disk_bytes: 1 << 30,
             tasks_per_turn_max: 16,
             net_fragment,
-            ..WorldOptions::default()
+            ..SimOptions::default()
         };
-        let world = World::new(seed, machines);
+        let sim = Simulation::new(seed, machines);
         let (refusals, serving, ids) = (Refusals::default(), Starts::default(), Ids::default());
         let (stops, survivor) = (Stops::default(), Survivor::default());
         let _brokers = Brokers::default();
         let brokers = (1..).zip(times).map(|(node, time)| {
             let seen = (refusals.clone(), serving.clone(), ids.clone(), stops.clone());
             let survivor = survivor.clone();
-            let (first, nodes) = (world.now() + *time, times.len());
+            let (first, nodes) = (sim.now() + *time, times.len());
             let (options, started) = (options.clone(), _brokers.0.clone());
-            world.add_node(&host(node), SHARDS, move |shard| {
+            sim.add_node(&host(node), SHARDS, move |shard| {
                 let (seen, options) = (seen.clone(), Arc::new(at_distance(options(node, nodes))));
                 started.borrow_mut().push(Arc::downgrade(&options));
                 let survivor = survivor.clone();
@@ -236,10 +236,10 @@ impl Cluster {
             })
         });
         let nodes: Vec<NodeId> = brokers.collect();
-        let empty_disk = world.disk(nodes[0]).after(CrashKind::Kill, 0);
+        let empty_disk = sim.disk(nodes[0]).after(CrashKind::Kill, 0);
         let dead = RefCell::default();
         let cluster = Cluster {
-            world,
+            sim,
             _brokers,
             nodes,
             refusals,
@@ -259,7 +259,7 @@ impl Cluster {
         let all = || 1..=self.nodes.len();
         for (from, to) in all().flat_map(|from| all().map(move |to| (from, to))) {
             if let Some(link) = link(from, to).filter(|_| from != to) {
-                self.world.set_link(self.node(from), self.node(to), link);
+                self.sim.set_link(self.node(from), self.node(to), link);
             }
         }
     }
@@ -274,8 +274,8 @@ impl Cluster {
 
     /// The same for any machine, such as a clone.
     pub fn wipe_machine(&self, machine: NodeId) {
-        self.world.crash(machine, CrashKind::Kill);
-        self.world.disks(machine).iter().for_each(|disk| disk.replace(&self.empty_disk));
+        self.sim.crash(machine, CrashKind::Kill);
+        self.sim.disks(machine).iter().for_each(|disk| disk.replace(&self.empty_disk));
     }
 
     /// Takes a broker's machine away for good: [`Cluster::restart`] no longer starts it.
@@ -308,9 +308,9 @@ impl Cluster {
         let seen =
             (self.refusals.clone(), self.serving.clone(), self.ids.clone(), self.stops.clone());
         let main = move |shard| broker(shard, CLONE, Arc::new(options.clone()), seen.clone());
-        let clone = self.world.add_node("clone", SHARDS, main);
-        self.world.set_name("clone", Some(clone));
-        let copies = [self.world.disk(clone), self.world.disk_at(clone, mount_point)];
+        let clone = self.sim.add_node("clone", SHARDS, main);
+        self.sim.set_name("clone", Some(clone));
+        let copies = [self.sim.disk(clone), self.sim.disk_at(clone, mount_point)];
         for (disk, copy) in self.disks(node).iter().zip(copies) {
             copy.replace(&disk.after(CrashKind::Kill, 0));
         }
@@ -319,14 +319,14 @@ impl Cluster {
 
     /// Starts a node of another cluster, of which nothing is recorded.
     pub fn start_stranger(&self, host: &str, options: Options) -> NodeId {
-        self.world.add_node(host, SHARDS, move |shard| {
+        self.sim.add_node(host, SHARDS, move |shard| {
             broker(shard, CLONE, Arc::new(options.clone()), Default::default())
         })
     }
 
     /// Gives a broker that does not run another disk.
     pub fn replace_disk(&self, node: usize, disk: &DiskImage) {
-        self.world.disk(self.nodes[node - 1]).replace(disk);
+        self.sim.disk(self.nodes[node - 1]).replace(disk);
     }
 
     /// Puts a new disk in the place of a failed one, with the operator's permission in this data directory.
@@ -338,8 +338,8 @@ impl Cluster {
     /// Waits until a broker refuses to start, and gives its reason.
     pub fn await_refusal_of(&self, node: i32) -> String {
         let before = self.refusals.borrow().len();
-        let refused = |_: &World| self.refusals.borrow().len() > before;
-        assert!(self.world.run_until(refused, LIMIT), "node {node} does not say anything");
+        let refused = |_: &Simulation| self.refusals.borrow().len() > before;
+        assert!(self.sim.run_until(refused, LIMIT), "node {node} does not say anything");
         let refusals = self.refusals.borrow();
         let (who, reason) = refusals.last().expect("there is one more");
         assert_eq!(*who, node);
@@ -362,11 +362,11 @@ impl Cluster {
 
     /// Waits until every broker has begun to serve so many times.
     pub fn await_starts(&self, starts: u32) {
-        let serve = |_: &World| {
+        let serve = |_: &Simulation| {
             let serving = self.serving.borrow();
             serving.len() == self.nodes.len() && serving.values().all(|count| *count >= starts)
         };
-        let served = self.world.run_until(serve, LIMIT);
+        let served = self.sim.run_until(serve, LIMIT);
         assert!(
             served,
             "serving: {:?}, refused: {:?}",
@@ -376,8 +376,8 @@ impl Cluster {
     }
 
     pub fn await_start_of(&self, node: i32, starts: u32) {
-        let serves = |_: &World| self.serving.borrow().get(&node) >= Some(&starts);
-        assert!(self.world.run_until(serves, LIMIT), "refused: {:?}", self.refusals.borrow());
+        let serves = |_: &Simulation| self.serving.borrow().get(&node) >= Some(&starts);
+        assert!(self.sim.run_until(serves, LIMIT), "refused: {:?}", self.refusals.borrow());
     }
 
     /// Whether any broker has begun to serve.
@@ -397,7 +397,7 @@ impl Cluster {
     }
 
     pub fn crash(&self, node: usize, kind: CrashKind) {
-        self.world.crash(self.nodes[node - 1], kind);
+        self.sim.crash(self.nodes[node - 1], kind);
     }
 
     /// Has a broker stop as by SIGTERM and SIGCONT, and waits until it has. As in the binary, one
@@ -408,8 +408,8 @@ impl Cluster {
         }
         self.stops.borrow_mut().given.insert(node as i32);
         let id = self.nodes[node - 1];
-        self.world.resume(id);
-        let stopped = self.world.run_until(|world| !world.is_running(id), SLOWEST_STOP);
+        self.sim.resume(id);
+        let stopped = self.sim.run_until(|sim| !sim.is_running(id), SLOWEST_STOP);
         self.stops.borrow_mut().given.remove(&(node as i32));
         assert!(stopped, "node {node} does not stop when it is told to");
     }
@@ -418,7 +418,7 @@ impl Cluster {
     pub fn stop_together(&self, nodes: &[usize]) {
         self.stops.borrow_mut().given.extend(nodes.iter().map(|node| *node as i32));
         let runs = || nodes.iter().any(|node| self.is_running(*node));
-        let stopped = self.world.run_until(|_| !runs(), SLOWEST_STOP);
+        let stopped = self.sim.run_until(|_| !runs(), SLOWEST_STOP);
         self.stops.borrow_mut().given.clear();
         assert!(stopped, "nodes {nodes:?} do not stop when they are told to");
     }
@@ -432,21 +432,21 @@ impl Cluster {
     ) {
         let (edit, done) = (Box::new(edit), BTreeSet::new());
         self.stops.borrow_mut().edit = Some(MemoryEdit { node, topic, edit, done });
-        self.world.run_for(ORDER_INTERVAL + Duration::from_millis(10));
+        self.sim.run_for(ORDER_INTERVAL + Duration::from_millis(10));
         self.stops.borrow_mut().edit = None;
     }
 
     /// Loses everything that one node sends to another, until all links are healed.
     pub fn block(&self, from: usize, to: usize) {
-        self.world.block_link(self.nodes[from - 1], self.nodes[to - 1]);
+        self.sim.block_link(self.nodes[from - 1], self.nodes[to - 1]);
     }
 
     /// Holds back everything between a node and the other nodes. Clients still reach it.
     pub fn isolate(&self, node: usize) {
         let alone = self.nodes[node - 1];
         for other in self.nodes.iter().filter(|other| **other != alone) {
-            self.world.block_link(alone, *other);
-            self.world.block_link(*other, alone);
+            self.sim.block_link(alone, *other);
+            self.sim.block_link(*other, alone);
         }
     }
 
@@ -456,20 +456,20 @@ impl Cluster {
     }
 
     pub fn is_running(&self, node: usize) -> bool {
-        self.world.is_running(self.node(node))
+        self.sim.is_running(self.node(node))
     }
 
     pub fn disk(&self, node: usize) -> Disk<'_> {
-        self.world.disk(self.nodes[node - 1])
+        self.sim.disk(self.nodes[node - 1])
     }
 
     pub fn disks(&self, node: usize) -> Vec<Disk<'_>> {
-        self.world.disks(self.node(node))
+        self.sim.disks(self.node(node))
     }
 
     pub fn restart(&self, node: usize) {
         if !self.is_dead(node) {
-            self.world.restart(self.nodes[node - 1]);
+            self.sim.restart(self.nodes[node - 1]);
         }
     }
 
@@ -496,12 +496,12 @@ impl Cluster {
     /// latest after a few seconds.
     pub fn restart_until(&self, node: usize, operations: u64, kind: CrashKind) {
         let id = self.nodes[node - 1];
-        let until = self.world.disk(id).operations() + operations;
-        self.world.crash_at_disk_operation(id, until, kind);
+        let until = self.sim.disk(id).operations() + operations;
+        self.sim.crash_at_disk_operation(id, until, kind);
         self.restart(node);
-        if !self.world.run_until(|world| !world.is_running(id), Duration::from_secs(3)) {
-            self.world.crash_at_disk_operation(id, u64::MAX, kind);
-            self.world.crash(id, kind);
+        if !self.sim.run_until(|sim| !sim.is_running(id), Duration::from_secs(3)) {
+            self.sim.crash_at_disk_operation(id, u64::MAX, kind);
+            self.sim.crash(id, kind);
         }
     }
 
@@ -517,7 +517,7 @@ impl Cluster {
     /// The same for a client with a result.
     #[track_caller]
     pub fn ask<T: 'static>(&self, body: impl AsyncFnOnce(ClusterClient) -> T + 'static) -> T {
-        self.job(body).finish(&self.world, LIMIT)
+        self.job(body).finish(&self.sim, LIMIT)
     }
 
     /// Starts a client that runs beside everything else; the flag says when it has finished.
@@ -536,9 +536,9 @@ impl Cluster {
 
     /// The same for a client with a result.
     pub fn job<T: 'static>(&self, body: impl AsyncFnOnce(ClusterClient) -> T + 'static) -> Job<T> {
-        let addresses = self.nodes.iter().map(|node| self.world.address(*node)).collect();
+        let addresses = self.nodes.iter().map(|node| self.sim.address(*node)).collect();
         let task = async move |shard| body(ClusterClient { shard, addresses }).await;
-        Job::start(&self.world, "client", task)
+        Job::start(&self.sim, "client", task)
     }
 }
 

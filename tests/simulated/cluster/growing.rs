@@ -55,9 +55,9 @@ fn a_broker_that_has_stood_alone_becomes_one_of_three() {
             client.coordinator(1, "readers").await;
             assert_eq!(client.commit(1, "readers", 4).await, 0);
         });
-        cluster.world.run_for(20 * SECOND);
+        cluster.sim.run_for(20 * SECOND);
         cluster.stop(1);
-        cluster.world.run_for(20 * SECOND);
+        cluster.sim.run_for(20 * SECOND);
         is_member.set(true);
         cluster.restart_until(1, 2 + 5 * seed, CrashKind::PowerCut);
         cluster.revive(1);
@@ -199,7 +199,7 @@ fn replicas_move_to_a_rack_that_has_none_only_if_a_setting_says_so() {
     for (tune, left) in [(two_racks as fn(&mut Options), 4), (repairing, 0)] {
         let cluster = with_a_new_node(4, tune);
         for (seconds, count) in [(280, 4), (40, left)] {
-            cluster.world.run_for(seconds * SECOND);
+            cluster.sim.run_for(seconds * SECOND);
             cluster.client(move |client| async move {
                 let metrics = client.request(1, "GET", "/metrics").await;
                 assert!(

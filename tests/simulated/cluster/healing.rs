@@ -36,7 +36,7 @@ fn with_partition(seed: u64, nodes: usize, on: &'static [i32], tune: Tune) -> Cl
             );
         }
     });
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster
 }
 
@@ -75,10 +75,10 @@ fn a_node_with_an_empty_disk_takes_its_own_place_after_thirty_seconds() {
             assert_eq!(client.create(1, "spread", 3, 3).await, 0);
             write(&client, 1, 0..5).await;
         });
-        cluster.world.run_for(SECOND);
+        cluster.sim.run_for(SECOND);
         cluster.wipe(1);
         cluster.restart(1);
-        cluster.world.run_for(28 * SECOND);
+        cluster.sim.run_for(28 * SECOND);
         assert_eq!((cluster.starts_of(1), cluster.take_refusals()), (1, Vec::new()));
         cluster.client(|client| async move { drop(client.shows(1, "/health", "of 30 s").await) });
         cluster.await_start_of(1, 2);
@@ -136,7 +136,7 @@ fn an_empty_node_waits_while_a_partition_needs_its_predecessor() {
 fn a_partition_that_had_only_the_lost_replica_begins_empty() {
     let cluster = with_partition(3, 3, &[3], |_| {});
     cluster.wipe(3);
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.client(|client| async move {
         let refusal = client.post(1, REPLACE).await;
         assert!(refusal.contains("partition 0 of topic spread begins empty"), "{refusal}");
@@ -153,7 +153,7 @@ fn a_node_is_not_given_up_while_another_replica_is_down() {
     let cluster = with_partition(4, 5, &[1, 2, 3], |_| {});
     cluster.wipe(3);
     cluster.crash(2, CrashKind::Kill);
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.client(|client| async move {
         let refusal = client.post(4, REPLACE).await;
         assert!(refusal.contains("waits until node 2 is started"), "{refusal}");
@@ -170,7 +170,7 @@ fn a_recovery_keeps_the_best_replica_through_a_crash() {
         cluster.crash(2, CrashKind::Kill);
         cluster.client(|client| async move { write(&client, 1, 5..7).await });
         cluster.crash(1, CrashKind::Kill);
-        cluster.world.run_for(3 * SECOND);
+        cluster.sim.run_for(3 * SECOND);
         let asked = cluster.begin_client(move |client| async move {
             if seed % 2 == 0 {
                 let (plan, is_done) = client.recover(4).await;
@@ -182,10 +182,10 @@ fn a_recovery_keeps_the_best_replica_through_a_crash() {
                 assert_eq!(client.elect(4, UNCLEAN).await, [0]);
             }
         });
-        assert!(cluster.world.run_until(|_| asked.get(), 30 * SECOND));
+        assert!(cluster.sim.run_until(|_| asked.get(), 30 * SECOND));
         let at = cluster.disk(3).operations() + 1 + seed;
-        cluster.world.crash_at_disk_operation(cluster.node(3), at, CrashKind::PowerCut);
-        assert!(cluster.world.run_until(|world| !world.is_running(cluster.node(3)), 30 * SECOND));
+        cluster.sim.crash_at_disk_operation(cluster.node(3), at, CrashKind::PowerCut);
+        assert!(cluster.sim.run_until(|sim| !sim.is_running(cluster.node(3)), 30 * SECOND));
         cluster.revive(3);
         cluster.client(|client| async move {
             client.shows(4, "/cluster/moves", "node 1, which cannot be reached").await;
@@ -225,7 +225,7 @@ fn a_damaged_replica_is_found_and_refilled() {
         cluster.stop(damaged);
         assert_eq!(cluster.damage_segments(damaged), 1);
         cluster.revive(damaged);
-        cluster.world.run_for(30 * SECOND);
+        cluster.sim.run_for(30 * SECOND);
         cluster.client(move |client| async move {
             let metrics = client.request(damaged, "GET", "/metrics").await;
             let refilled = |line: &&str| {
@@ -241,7 +241,7 @@ fn a_damaged_replica_is_found_and_refilled() {
 fn two_damaged_replicas_of_three_are_refilled_one_after_the_other() {
     let cluster = with_partition(8, 3, &[1, 2, 3], |_| {});
     damage(&cluster, &[1, 2]);
-    cluster.world.run_for(50 * SECOND);
+    cluster.sim.run_for(50 * SECOND);
     cluster.client(|client| async move { client.whole(&[1, 2, 3], 5).await });
 }
 
@@ -277,14 +277,14 @@ fn an_unclean_election_does_not_take_the_empty_target_of_a_move() {
 fn a_node_that_returns_while_it_is_given_up_keeps_its_partitions() {
     let cluster = with_partition(11, 3, &[3], |_| {});
     cluster.stop(3);
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     let responded = cluster.begin_client(|client| async move {
         let response = client.post(1, &format!("{REPLACE}&accept_loss=true")).await;
         assert!(response.contains("node 3 is running"), "{response}");
     });
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.revive(3);
-    assert!(cluster.world.run_until(|_| responded.get(), 30 * SECOND));
+    assert!(cluster.sim.run_until(|_| responded.get(), 30 * SECOND));
     cluster.client(|client| async move { client.whole(&[3], 5).await });
 }
 
@@ -304,7 +304,7 @@ fn damaged_replicas_stay_without_a_whole_one_or_if_a_setting_says_so() {
     for (tune, damaged) in settings {
         let cluster = with_partition(7, 3, &[3, 1, 2], tune);
         damage(&cluster, damaged);
-        cluster.world.run_for(40 * SECOND);
+        cluster.sim.run_for(40 * SECOND);
         cluster.client(|client| async move {
             assert!(client.request(1, "GET", "/health").await.contains("cannot be read"));
         });
@@ -346,17 +346,17 @@ fn mutation_refill_while_the_third_replica_lags() {
 fn corrupt_while_third_lags(seed: u64, is_mutated: bool) {
     let cluster = with_lagging_third(seed, 3);
     if is_mutated {
-        cluster.world.mutate(Mutation::RefillWithoutCopies);
+        cluster.sim.mutate(Mutation::RefillWithoutCopies);
     }
     damage(&cluster, &[2]);
-    cluster.world.run_for(25 * SECOND);
+    cluster.sim.run_for(25 * SECOND);
     cluster.client(|client| async move {
         let health = client.request(2, "GET", "/health").await;
         assert!(health.contains("cannot be read"), "UNPROVEN: the replica is gone: {health}");
         write(&client, 1, 7..8).await;
     });
     cluster.disk(3).set_state(DiskState::Working);
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     cluster.client(|client| async move { client.whole(&[1, 2, 3], 8).await });
 }
 
@@ -364,7 +364,7 @@ fn corrupt_while_third_lags(seed: u64, is_mutated: bool) {
 fn a_node_is_not_given_up_while_another_replica_lags() {
     let cluster = with_lagging_third(13, 5);
     cluster.crash(2, CrashKind::Kill);
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.client(|client| async move {
         let refusal = client.post(4, "/cluster/remove?node=2&action=replace").await;
         assert!(refusal.contains("waits until node 3"), "{refusal}");
@@ -379,18 +379,18 @@ fn a_corrupt_replica_keeps_its_segments_until_its_successor_has_caught_up() {
     let cluster = with_partition(14, 3, &[1, 2, 3], |_| {});
     damage(&cluster, &[2]);
     let is_set_aside = |_: &_| segments_in(&cluster, 2, REPLACED) > 0;
-    assert!(cluster.world.run_until(is_set_aside, 40 * SECOND));
+    assert!(cluster.sim.run_until(is_set_aside, 40 * SECOND));
     [1, 3].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));
     cluster.crash(2, CrashKind::PowerCut);
     cluster.restart(2);
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     assert_eq!(segments_in(&cluster, 2, "/data/topics").max(segments_in(&cluster, 2, REPLACED)), 1);
     [1, 3].into_iter().for_each(|node| cluster.restart(node));
     cluster.client(|client| async move {
         client.acquainted(3).await;
         client.whole(&[1, 2, 3], 5).await;
     });
-    cluster.world.run_for(8 * SECOND);
+    cluster.sim.run_for(8 * SECOND);
     assert_eq!(segments_in(&cluster, 2, "/data/damaged"), 0);
 }
 
@@ -422,7 +422,7 @@ fn a_reassignment_to_a_corrupt_replica_finishes_although_a_leaving_one_is_corrup
         client.shard.sleep(SECOND).await;
         assert_eq!(client.fetch(3, "spread", 0, 0, 11).await.records, 0);
     });
-    assert!(cluster.world.run_until(|_| segments_in(&cluster, 3, REPLACED) > 0, 10 * SECOND));
+    assert!(cluster.sim.run_until(|_| segments_in(&cluster, 3, REPLACED) > 0, 10 * SECOND));
     cluster.client(|client| async move {
         client.assign(1, "spread", 0, &[2]).await;
         client.moved(1, &[2]).await;
@@ -435,12 +435,12 @@ fn a_reassignment_to_a_corrupt_replica_finishes_although_a_leaving_one_is_corrup
 fn a_partition_whose_replicas_are_all_corrupt_can_shrink_and_keeps_their_segments() {
     let cluster = with_partition(16, 3, &[1, 2], |_| {});
     damage(&cluster, &[1, 2]);
-    cluster.world.run_for(20 * SECOND);
+    cluster.sim.run_for(20 * SECOND);
     cluster.client(|client| async move {
         client.assign(1, "spread", 0, &[1]).await;
         client.shows(1, "/cluster/moves", r#""partitions":0"#).await;
     });
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     assert_eq!(
         [segments_in(&cluster, 2, "/data/topics"), segments_in(&cluster, 2, REPLACED)],
         [0, 1]
@@ -455,18 +455,18 @@ fn replicas_that_return_after_a_recovery_keep_their_segments_until_the_topic_is_
         // A graceful stop flushes the records to a segment.
         cluster.stop(1);
         cluster.revive(1);
-        cluster.world.run_for(2 * SECOND);
-        lost.iter().for_each(|node| cluster.world.pause(cluster.node(*node)));
-        cluster.world.run_for(5 * SECOND);
+        cluster.sim.run_for(2 * SECOND);
+        lost.iter().for_each(|node| cluster.sim.pause(cluster.node(*node)));
+        cluster.sim.run_for(5 * SECOND);
         cluster.client(|client| async move { assert!(client.recover(4).await.1) });
-        lost.iter().for_each(|node| cluster.world.resume(cluster.node(*node)));
-        cluster.world.run_for(10 * SECOND);
+        lost.iter().for_each(|node| cluster.sim.resume(cluster.node(*node)));
+        cluster.sim.run_for(10 * SECOND);
         assert_eq!(segments_in(&cluster, 1, RECOVERED), 1, "{on:?}");
         cluster.client(|client| async move {
             let request = requests::delete_topic("spread", 2_000, 5);
             assert_eq!(client.call(4, &request, 5).await.responses[0].error_code, 0);
         });
-        cluster.world.run_for(3 * SECOND);
+        cluster.sim.run_for(3 * SECOND);
         assert_eq!(segments_in(&cluster, 1, "/data/damaged"), 0);
     }
 }
@@ -480,7 +480,7 @@ fn a_replaced_leader_does_not_judge_a_producers_sequence() {
     }
     let cluster = with_partition(19, 3, &[1, 2, 3], |_| {});
     cluster.client(|client| async move { assert_eq!(send(&client, 1, 0).await, 0) });
-    cluster.world.pause(cluster.node(1));
+    cluster.sim.pause(cluster.node(1));
     cluster.isolate(1);
     cluster.client(|client| async move {
         client.leaders_but(2, "spread", 1).await;
@@ -491,7 +491,7 @@ fn a_replaced_leader_does_not_judge_a_producers_sequence() {
         // The other one is NOT_ENOUGH_REPLICAS, if the node has noticed its isolation.
         assert!([NOT_LEADER, 19].contains(&code), "{code}");
     });
-    cluster.world.run_for(SECOND / 10);
-    cluster.world.resume(cluster.node(1));
-    assert!(cluster.world.run_until(|_| done.get(), 10 * SECOND));
+    cluster.sim.run_for(SECOND / 10);
+    cluster.sim.resume(cluster.node(1));
+    assert!(cluster.sim.run_until(|_| done.get(), 10 * SECOND));
 }

@@ -60,7 +60,7 @@ fn a_partition_with_too_few_replicas_in_sync_is_reported() {
             client.await_health().await;
         });
         cluster.crash(3, CrashKind::Kill);
-        cluster.world.run_for(5 * SECOND);
+        cluster.sim.run_for(5 * SECOND);
         cluster.client(|client| async move {
             assert_eq!(client.produce(1, "spread", 0, "a").await.0, NOT_ENOUGH_REPLICAS);
             client.assert_reported(&[1, 2], "too_few_in_sync", 3).await;
@@ -81,7 +81,7 @@ fn a_partition_whose_follower_has_a_full_disk_is_reported() {
     let cluster = with_partition(&[1, 3], |_| {});
     let space = cluster.disk(3).space();
     cluster.disk(3).set_capacity(space.total_bytes - space.available_bytes + (400 << 10));
-    cluster.world.run_for(5 * SECOND);
+    cluster.sim.run_for(5 * SECOND);
     cluster.client(|client| async move {
         assert_eq!(client.produce(1, "spread", 0, "a").await.0, KAFKA_STORAGE_ERROR);
         client.assert_reported(&[1, 2, 3], "replica_disks_full", 3).await;
@@ -101,7 +101,7 @@ fn other_nodes_report_reads_that_keep_failing_on_one() {
             assert_eq!(client.produce(2, "spread", 0, &".".repeat(3_000)).await, (0, offset));
         }
     });
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.stop(2);
     assert_eq!(cluster.damage_segments(2), 1);
     cluster.revive(2);

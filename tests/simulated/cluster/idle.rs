@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::{CrashKind, World};
+use rt::sim::{CrashKind, Simulation};
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
@@ -22,9 +22,9 @@ fn topic(number: usize) -> String {
 }
 
 /// How many steps the nodes take in a while.
-fn steps(world: &World) -> usize {
-    let (end, mut steps) = (world.now() + WINDOW, 0);
-    while world.now() < end && world.step() {
+fn steps(sim: &Simulation) -> usize {
+    let (end, mut steps) = (sim.now() + WINDOW, 0);
+    while sim.now() < end && sim.step() {
         steps += 1;
     }
     steps
@@ -68,7 +68,7 @@ fn settled(seed: u64) -> Cluster {
         assert_eq!(client.create(1, "spread", 3, 3).await, 0);
         write(&client, 1, 0..4).await;
     });
-    cluster.world.run_for(SETTLE);
+    cluster.sim.run_for(SETTLE);
     cluster
 }
 
@@ -80,7 +80,7 @@ fn end_offsets_wake_no_group() {
         client.in_sync(1, "wide", &[1, 2, 3]).await;
     });
     let steps_with = |time| {
-        cluster.world.run_for(SETTLE);
+        cluster.sim.run_for(SETTLE);
         let asking = cluster.begin_client(move |client| async move {
             let request = requests::list_offsets("wide", &Vec::from_iter(0..120), time);
             for _ in 0..5 {
@@ -93,7 +93,7 @@ fn end_offsets_wake_no_group() {
                 client.shard.sleep(WINDOW / 8).await;
             }
         });
-        let steps = steps(&cluster.world);
+        let steps = steps(&cluster.sim);
         assert!(asking.get());
         steps
     };
@@ -105,13 +105,13 @@ fn end_offsets_wake_no_group() {
 #[test]
 fn idle_partitions_cost_next_to_nothing() {
     let cluster = settled(1);
-    let few = steps(&cluster.world);
+    let few = steps(&cluster.sim);
     cluster.client(|client| async move {
         create_all(&client).await;
         all_in_sync(&client, 1).await;
     });
-    cluster.world.run_for(SETTLE);
-    let many = steps(&cluster.world);
+    cluster.sim.run_for(SETTLE);
+    let many = steps(&cluster.sim);
     assert!(many < few + few / 4, "{many} steps with many partitions, {few} with few");
 
     cluster.crash(3, CrashKind::Kill);
@@ -135,7 +135,7 @@ fn the_death_of_a_node_wakes_no_partition_that_it_has_no_replica_of() {
             let request = requests::create_topics([topic], 30_000);
             assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
         });
-        cluster.world.run_for(SETTLE);
+        cluster.sim.run_for(SETTLE);
         let sent = || {
             let metrics = cluster.ask(async |client| client.request(1, "GET", "/metrics").await);
             let lines =
@@ -144,7 +144,7 @@ fn the_death_of_a_node_wakes_no_partition_that_it_has_no_replica_of() {
         };
         let before = sent();
         cluster.crash(3, CrashKind::Kill);
-        cluster.world.run_for(SETTLE);
+        cluster.sim.run_for(SETTLE);
         sent() - before
     };
     let (few, many) = (bytes_after_death(1), bytes_after_death(400));

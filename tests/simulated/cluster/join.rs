@@ -24,10 +24,10 @@ fn nodes_join_one_after_the_other() {
             (0..NODES as u64).map(|nth| Duration::from_millis(nth * pause_ms)).collect();
         let cluster = Cluster::with_options(seed, &times, joining);
         if seed % 2 == 1 {
-            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 4_000));
-            let victim = 1 + cluster.world.random() as usize % NODES;
+            cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 4_000));
+            let victim = 1 + cluster.sim.random() as usize % NODES;
             cluster.crash(victim, CrashKind::PowerCut);
-            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 3_000));
+            cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 3_000));
             cluster.restart(victim);
         }
         cluster.await_starts(1);
@@ -40,7 +40,7 @@ fn nodes_join_one_after_the_other() {
             write(&client, NODES, 0..3).await;
         });
         // Every node has a vote once the metadata have reached it.
-        cluster.world.run_for(Duration::from_secs(3));
+        cluster.sim.run_for(Duration::from_secs(3));
         for dead in 1..=NODES {
             cluster.crash(dead, CrashKind::Kill);
             let asked = dead % NODES + 1;
@@ -72,7 +72,7 @@ fn a_second_node_that_is_lost_does_not_stop_the_first() {
     let cluster = Cluster::with_options(6, &[Duration::ZERO; 2], joining);
     cluster.await_starts(1);
     cluster.client(|client| async move { client.acquainted(2).await });
-    cluster.world.run_for(Duration::from_secs(3));
+    cluster.sim.run_for(Duration::from_secs(3));
     cluster.wipe(2);
     cluster.crash(1, CrashKind::PowerCut);
     cluster.revive(1);
@@ -106,8 +106,8 @@ fn a_node_that_has_moved_is_found_again() {
     cluster.client(|client| async move { client.acquainted(3).await });
     cluster.crash(2, CrashKind::Kill);
     moved.set(true);
-    cluster.world.set_name("broker2", None);
-    cluster.world.set_name("elsewhere", Some(cluster.node(2)));
+    cluster.sim.set_name("broker2", None);
+    cluster.sim.set_name("elsewhere", Some(cluster.node(2)));
     cluster.revive(2);
     cluster.client(|client| async move {
         client.acquainted(3).await;
@@ -124,9 +124,9 @@ fn a_founder_without_its_disk_founds_nothing() {
         let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], joining);
         cluster.await_starts(1);
         cluster.client(|client| async move { client.acquainted(3).await });
-        cluster.world.run_for(Duration::from_secs(3));
+        cluster.sim.run_for(Duration::from_secs(3));
         cluster.wipe(1);
-        cluster.world.run_for(Duration::from_millis(cluster.world.random() % 20_000));
+        cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 20_000));
         cluster.restart(1);
         cluster.await_start_of(1, 2);
         cluster.id();
@@ -138,7 +138,7 @@ fn a_founder_without_its_disk_founds_nothing() {
 fn nodes_that_join_found_nothing_while_the_cluster_is_away() {
     let late = Duration::from_secs(50);
     let cluster = Cluster::with_options(1, &[late, Duration::ZERO, Duration::ZERO], joining);
-    cluster.world.run_for(late - Duration::from_secs(1));
+    cluster.sim.run_for(late - Duration::from_secs(1));
     assert!(!cluster.serves(), "nobody founds anything");
     cluster.await_starts(1);
     cluster.id();

@@ -36,7 +36,7 @@ fn rack(node: usize) -> usize {
 fn started(seed: u64, nodes: usize, options: fn(usize, usize) -> Options) -> Cluster {
     let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], options);
     cluster.await_starts(1);
-    cluster.world.run_for(Duration::from_secs(10));
+    cluster.sim.run_for(Duration::from_secs(10));
     cluster
 }
 
@@ -75,10 +75,10 @@ fn five_voters_survive_any_rack_and_silent_ones_are_replaced() {
         cluster.client(
             move |client| async move { create(&client, asked, "without-rack", 1, 3).await },
         );
-        cluster.world.run_for(Duration::from_secs(40));
+        cluster.sim.run_for(Duration::from_secs(40));
         assert_spread(&voters(&cluster, asked));
         lost.iter().for_each(|node| cluster.revive(*node));
-        cluster.world.run_for(Duration::from_secs(3));
+        cluster.sim.run_for(Duration::from_secs(3));
 
         // Only three of the nine nodes are left.
         let before = voters(&cluster, asked);
@@ -88,7 +88,7 @@ fn five_voters_survive_any_rack_and_silent_ones_are_replaced() {
         cluster
             .client(move |client| async move { create(&client, asked, "with-three", 1, 1).await });
         lost.iter().filter(|node| **node != before[0]).for_each(|node| cluster.revive(*node));
-        cluster.world.run_for(Duration::from_secs(40));
+        cluster.sim.run_for(Duration::from_secs(40));
         let after = voters(&cluster, asked);
         assert_spread(&after);
         assert!(!after.contains(&before[0]), "{before:?}, {after:?}");
@@ -103,7 +103,7 @@ fn a_voter_leaves_while_two_others_are_dead() {
     });
     [2, 3].iter().for_each(|node| cluster.crash(*node, CrashKind::Kill));
     cluster.client(|client| async move { drop(client.remove(1, 4, "drain").await) });
-    cluster.world.run_for(Duration::from_secs(45));
+    cluster.sim.run_for(Duration::from_secs(45));
     let voters = voters(&cluster, 1);
     assert!(
         [1, 5, 6, 7].iter().all(|it| voters.contains(it)) && !voters.contains(&4),

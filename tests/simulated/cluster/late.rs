@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{CrashKind, World};
+use rt::sim::{CrashKind, Simulation};
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::{joining, options, Cluster};
@@ -17,8 +17,8 @@ const PARTITIONS: usize = 3;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 const NOT_CONTROLLER: i16 = 41;
 
-fn random_ms(world: &World, below: u64) -> Duration {
-    Duration::from_millis(world.random() % below)
+fn random_ms(sim: &Simulation, below: u64) -> Duration {
+    Duration::from_millis(sim.random() % below)
 }
 
 /// Creates a topic, however often the leader of the metadata changes meanwhile.
@@ -60,7 +60,7 @@ fn outlive_each(cluster: &Cluster) {
 #[ignore = "long: tests/simulate.sh --long runs it"]
 fn a_node_joins_whenever_it_starts() {
     for_seeds(6, |seed| {
-        let plan = World::new(seed, rt::sim::WorldOptions::default());
+        let plan = Simulation::new(seed, rt::sim::SimOptions::default());
         let longest = [1_000, 3_000, 30_000][seed as usize % 3];
         let times: Vec<Duration> = (0..NODES).map(|_| random_ms(&plan, longest)).collect();
         let cluster = Cluster::started_at(seed, &times);
@@ -74,7 +74,7 @@ fn a_node_joins_whenever_it_starts() {
         // Two are enough, whichever they are, and need nobody to tell them that they belong together.
         for other in 1..NODES {
             cluster.restart(1 + (asked + other) % NODES);
-            cluster.world.run_for(random_ms(&cluster.world, 3_000));
+            cluster.sim.run_for(random_ms(&cluster.sim, 3_000));
         }
         let present = 1 + (asked + 1) % NODES;
         cluster.await_start_of(present as i32, 3);
@@ -101,17 +101,17 @@ fn a_join_survives_every_crash() {
         let mut times = [Duration::ZERO; NODES];
         times[late - 1] = Duration::from_secs(4);
         let cluster = Cluster::started_at(seed, &times);
-        cluster.world.run_for(times[late - 1]);
-        for _ in 0..1 + cluster.world.random() % 3 {
-            cluster.world.run_for(random_ms(&cluster.world, 400));
-            let victim = 1 + cluster.world.random() as usize % NODES;
-            let kind = [CrashKind::Kill, CrashKind::PowerCut][cluster.world.random() as usize % 2];
+        cluster.sim.run_for(times[late - 1]);
+        for _ in 0..1 + cluster.sim.random() % 3 {
+            cluster.sim.run_for(random_ms(&cluster.sim, 400));
+            let victim = 1 + cluster.sim.random() as usize % NODES;
+            let kind = [CrashKind::Kill, CrashKind::PowerCut][cluster.sim.random() as usize % 2];
             cluster.crash(victim, kind);
-            cluster.world.run_for(random_ms(&cluster.world, 2_500));
+            cluster.sim.run_for(random_ms(&cluster.sim, 2_500));
             cluster.restart(victim);
         }
         cluster.await_starts(1);
-        cluster.world.run_for(Duration::from_secs(3));
+        cluster.sim.run_for(Duration::from_secs(3));
         cluster.id();
         cluster.client(move |client| async move { use_all(&client, late).await });
         outlive_each(&cluster);
@@ -181,10 +181,10 @@ fn a_first_node_that_was_set_back_ends() {
     let cluster = Cluster::with_options(3, &[Duration::ZERO; 2], joining);
     cluster.await_starts(1);
     cluster.client(|client| async move { client.acquainted(2).await });
-    cluster.world.run_for(Duration::from_secs(3));
+    cluster.sim.run_for(Duration::from_secs(3));
     let old = cluster.disk(1).after(CrashKind::PowerCut, 0);
     cluster.client(|client| async move { create(&client, 1, "new", 2).await });
-    cluster.world.run_for(Duration::from_secs(1));
+    cluster.sim.run_for(Duration::from_secs(1));
     cluster.crash(1, CrashKind::Kill);
     cluster.replace_disk(1, &old);
     cluster.restart(1);
@@ -232,7 +232,7 @@ fn a_node_that_is_removed_can_be_replaced() {
         cluster.wipe(lost);
         cluster.client(move |client| async move { client.unregister(asked, lost).await });
         cluster.revive(lost);
-        cluster.world.run_for(Duration::from_secs(1));
+        cluster.sim.run_for(Duration::from_secs(1));
         cluster.client(move |client| async move { use_all(&client, lost).await });
         outlive_each(&cluster);
     });
@@ -272,7 +272,7 @@ fn a_node_joins_when_the_metadata_have_long_been_checkpointed() {
             client.set(1, "old", "retention.ms", &(1_000_000 + change).to_string()).await;
         }
     });
-    cluster.world.run_for(start);
+    cluster.sim.run_for(start);
     cluster.await_starts(1);
     cluster.client(|client| async move { use_all(&client, 3).await });
     outlive_each(&cluster);

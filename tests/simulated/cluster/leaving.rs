@@ -46,14 +46,14 @@ fn a_node_leaves_when_the_others_have_everything() {
     for_seeds(6, |seed| {
         let cluster = four(seed);
         let node = 1 + seed as usize % NODES;
-        let asked = 1 + (cluster.world.random() as usize) % NODES;
+        let asked = 1 + (cluster.sim.random() as usize) % NODES;
         cluster.client(move |client| async move {
             let response = client.remove(asked, node, "drain").await;
             assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         });
         if seed % 2 == 1 {
-            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 2_000));
-            let victim = 1 + (cluster.world.random() as usize) % NODES;
+            cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 2_000));
+            let victim = 1 + (cluster.sim.random() as usize) % NODES;
             if cluster.is_running(victim) {
                 cluster.crash(victim, CrashKind::PowerCut);
                 cluster.restart(victim);
@@ -97,7 +97,7 @@ fn a_removal_that_cannot_work_is_refused_and_another_one_cancelled() {
     });
     // Nobody can take what node 4 has: one of the others has gone.
     cluster.crash(3, CrashKind::Kill);
-    cluster.world.run_for(Duration::from_secs(3));
+    cluster.sim.run_for(Duration::from_secs(3));
     cluster.client(|client| async move {
         client.remove(1, 4, "drain").await;
         client.shard.sleep(Duration::from_secs(5)).await;
@@ -110,7 +110,7 @@ fn a_removal_that_cannot_work_is_refused_and_another_one_cancelled() {
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     });
     cluster.revive(3);
-    cluster.world.run_for(Duration::from_secs(10));
+    cluster.sim.run_for(Duration::from_secs(10));
     cluster.client(|client| async move {
         let status = client.request(3, "GET", "/cluster/status").await;
         assert!(!status.contains("blocked_by"), "{status}");
@@ -132,7 +132,7 @@ fn the_last_node_can_do_without_those_that_have_left() {
             assert_eq!(client.create(1, "spread", 3, 1).await, 0);
             write(&client, 1, 0..RECORDS).await;
         });
-        cluster.world.run_for(Duration::from_secs(2));
+        cluster.sim.run_for(Duration::from_secs(2));
         let last = (1..=nodes).find(|node| !leaving.contains(node)).expect("one stays");
         for node in leaving {
             cluster.client(move |client| async move {
@@ -158,9 +158,9 @@ fn a_dead_node_loses_its_vote_before_a_node_that_leaves() {
         let cluster = Cluster::with_options(7, &[Duration::ZERO; 3], joining);
         cluster.await_starts(1);
         cluster.client(|client| async move { client.voters(1, 3).await });
-        cluster.world.run_for(Duration::from_secs(2));
+        cluster.sim.run_for(Duration::from_secs(2));
         cluster.crash(dead, CrashKind::Kill);
-        cluster.world.run_for(Duration::from_secs(3));
+        cluster.sim.run_for(Duration::from_secs(3));
         cluster.client(move |client| async move {
             for node in [leaving, dead] {
                 let response = client.remove(1, node, "drain").await;
@@ -181,10 +181,10 @@ fn a_node_finds_out_that_it_was_removed() {
             true => cluster.isolate(3),
             false => cluster.crash(3, CrashKind::Kill),
         }
-        cluster.world.run_for(Duration::from_secs(5));
+        cluster.sim.run_for(Duration::from_secs(5));
         cluster.client(|client| async move { client.unregister(1, 3).await });
         match is_cut_off {
-            true => cluster.world.heal_all(),
+            true => cluster.sim.heal_all(),
             false => cluster.restart(3),
         }
         let reason = cluster.await_refusal_of(3);

@@ -63,14 +63,14 @@ impl Watched {
                 .in_sync(1, TOPIC, &all.iter().map(|node| *node as i32).collect::<Vec<_>>())
                 .await;
         });
-        let gaps = Gaps::new(RefCell::new(vec![(cluster.world.now(), Duration::ZERO); nodes]));
+        let gaps = Gaps::new(RefCell::new(vec![(cluster.sim.now(), Duration::ZERO); nodes]));
         for node in 1..=nodes {
             for partition in 0..nodes {
                 let shared = gaps.clone();
                 cluster.begin_client(move |client| probe(client, node, partition, shared.clone()));
             }
         }
-        cluster.world.run_for(Duration::from_secs(1));
+        cluster.sim.run_for(Duration::from_secs(1));
         Watched { cluster, nodes, gaps }
     }
 
@@ -92,11 +92,11 @@ impl Watched {
     /// Does something, and watches the partitions for a while.
     fn judge(&self, what: &str, act: impl FnOnce(&Cluster)) {
         let before = self.epochs();
-        let start = self.cluster.world.now();
+        let start = self.cluster.sim.now();
         self.gaps.borrow_mut().iter_mut().for_each(|gap| *gap = (start, Duration::ZERO));
         act(&self.cluster);
-        self.cluster.world.run_for(TIME);
-        let now = self.cluster.world.now();
+        self.cluster.sim.run_for(TIME);
+        let now = self.cluster.sim.now();
         let after = self.epochs();
         for (partition, (last, longest)) in self.gaps.borrow().iter().enumerate() {
             let longest = (*longest).max(now.saturating_since(*last));
@@ -116,7 +116,7 @@ impl Watched {
     /// Cuts links, given as (from, to), then heals them.
     fn cut(&self, what: &str, links: &[(usize, usize)]) {
         self.judge(what, |cluster| links.iter().for_each(|(from, to)| cluster.block(*from, *to)));
-        self.judge(&format!("{what}, healed"), |cluster| cluster.world.heal_all());
+        self.judge(&format!("{what}, healed"), |cluster| cluster.sim.heal_all());
     }
 }
 
@@ -153,9 +153,9 @@ fn a_link_that_comes_and_goes_causes_no_storm() {
         watched.judge(&format!("a link that changes every {pause_ms} ms"), |cluster| {
             for _ in 0..4 {
                 between(&[1], &[3]).into_iter().for_each(|(from, to)| cluster.block(from, to));
-                cluster.world.run_for(Duration::from_millis(pause_ms));
-                cluster.world.heal_all();
-                cluster.world.run_for(Duration::from_millis(pause_ms / 2));
+                cluster.sim.run_for(Duration::from_millis(pause_ms));
+                cluster.sim.heal_all();
+                cluster.sim.run_for(Duration::from_millis(pause_ms / 2));
             }
         });
     }
@@ -185,8 +185,8 @@ fn without_one_link_every_node_gets_the_metadata_and_changes_them() {
                     }
                 }
             });
-            cluster.world.heal_all();
-            cluster.world.run_for(Duration::from_secs(2));
+            cluster.sim.heal_all();
+            cluster.sim.run_for(Duration::from_secs(2));
         }
     }
 }

@@ -78,7 +78,7 @@ impl Stage {
             (producer, Ok(()))
         });
         self.producer = producer;
-        self.cluster.world.run_for(SECOND);
+        self.cluster.sim.run_for(SECOND);
         outcome
     }
 
@@ -105,7 +105,7 @@ impl Stage {
 
     /// The keys that a read_committed consumer gets from a node, and whether a transaction holds it back.
     fn read(&self, node: usize) -> (String, bool) {
-        self.cluster.world.run_for(10 * SECOND);
+        self.cluster.sim.run_for(10 * SECOND);
         self.cluster.ask(async move |client| {
             let read = client.read_committed(node, TOPIC, 0).await.expect("the node serves it");
             let keys = Vec::from_iter(read.records.into_iter().map(|(key, _)| key));

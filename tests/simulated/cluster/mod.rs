@@ -131,7 +131,7 @@ fn three_nodes_in_any_order_are_one_cluster_that_survives_lost_power() {
         }
         for late in 0..3 {
             cluster.restart(1 + (asked + late) % 3);
-            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 3000));
+            cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 3000));
         }
         cluster.await_starts(2);
         assert_eq!(cluster.id(), cluster_id);

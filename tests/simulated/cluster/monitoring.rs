@@ -43,13 +43,13 @@ fn each_series_of_the_exporter_is_reported_once_through_a_failover() {
             match is_killed {
                 _ if round > 0 => {}
                 true => cluster.crash(failed, CrashKind::Kill),
-                false => cluster.world.pause(cluster.node(failed)),
+                false => cluster.sim.pause(cluster.node(failed)),
             }
             nodes.retain(|node| *node != failed);
         }
         if is_killed {
             cluster.crash(nodes.remove(0), CrashKind::Kill);
-            cluster.world.run_for(Duration::from_secs(2));
+            cluster.sim.run_for(Duration::from_secs(2));
             assert_eq!(
                 values(&scrape(&cluster, nodes, "/metrics/kafka-exporter"), "kafka_brokers"),
                 [1.0]

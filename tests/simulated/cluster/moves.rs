@@ -48,10 +48,10 @@ fn a_partition_moves_through_the_cluster_while_nodes_fail() {
             cluster.client(move |client| async move {
                 client.assign(1 + seed as usize % 4, "spread", 0, &wanted).await
             });
-            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 800));
-            let dies = 1 + cluster.world.random() as usize % 4;
+            cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 800));
+            let dies = 1 + cluster.sim.random() as usize % 4;
             cluster.crash(dies, CrashKind::PowerCut);
-            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 3000));
+            cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 3000));
             cluster.restart(dies);
             cluster.client(move |client| async move {
                 client.moved(dies, &nodes).await;
@@ -63,7 +63,7 @@ fn a_partition_moves_through_the_cluster_while_nodes_fail() {
             });
         }
         // Nothing is left of the replicas that have gone.
-        cluster.world.run_for(Duration::from_secs(2));
+        cluster.sim.run_for(Duration::from_secs(2));
         for node in 1..=4 {
             let files = cluster.disk(node).files();
             let segments = files.iter().filter(|file| file.to_string_lossy().contains("/topics/"));
@@ -153,7 +153,7 @@ fn a_replica_returns_to_a_node_that_did_not_see_it_go() {
             client.assign(1, "spread", 0, &[1, 2, 4]).await;
             write(&client, 1, 5..8).await;
         });
-        cluster.world.heal_all();
+        cluster.sim.heal_all();
         if seed == 0 {
             cluster.restart(4);
         }
@@ -172,7 +172,7 @@ fn a_partition_that_shrinks_loses_its_dead_replica_first() {
     for dead in [2, 3] {
         let cluster = with_records(2, 3);
         cluster.crash(dead, CrashKind::Kill);
-        cluster.world.run_for(Duration::from_secs(3));
+        cluster.sim.run_for(Duration::from_secs(3));
         cluster.client(|client| async move {
             client.assign(1, "spread", 0, &[1]).await;
             client.moved(1, &[1]).await;
@@ -193,7 +193,7 @@ fn the_files_of_a_moved_replica_are_reported_until_its_leader_confirms_the_recor
         client.moved(1, &[1]).await;
         assert_eq!(client.produce(1, "spread", 0, &".".repeat(9_000)).await, (0, 0));
     });
-    cluster.world.run_for(Duration::from_secs(10));
+    cluster.sim.run_for(Duration::from_secs(10));
     let disk = cluster.disk(1);
     let segments = || {
         let is_segment = |file: &PathBuf| file.extension().is_some_and(|it| it == "log");
@@ -208,7 +208,7 @@ fn the_files_of_a_moved_replica_are_reported_until_its_leader_confirms_the_recor
         assert_eq!(client.create(1, "other", 520, 1).await, 0);
         client.delete(1, "other").await;
     });
-    cluster.world.run_for(Duration::from_secs(3));
+    cluster.sim.run_for(Duration::from_secs(3));
     [1, 2].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));
     assert!(disk.create_dir(segment.parent().unwrap()) && disk.write_file(segment, &bytes));
     cluster.revive(1);
@@ -216,8 +216,8 @@ fn the_files_of_a_moved_replica_are_reported_until_its_leader_confirms_the_recor
     assert!(health.contains(segment.parent().unwrap().to_str().unwrap()), "{health}");
     assert_eq!(segments(), std::slice::from_ref(segment));
     cluster.revive(2);
-    assert!(cluster.world.run_until(|_| segments().is_empty(), Duration::from_secs(20)));
-    cluster.world.run_for(Duration::from_secs(1));
+    assert!(cluster.sim.run_until(|_| segments().is_empty(), Duration::from_secs(20)));
+    cluster.sim.run_for(Duration::from_secs(1));
     let health = cluster.ask(async |client| client.request(1, "GET", "/health").await);
     assert!(!health.contains("leftover_replica"), "{health}");
 }

@@ -100,7 +100,7 @@ fn an_unclean_election_is_refused_without_a_majority_of_the_nodes() {
     let cluster = with_records(5, 1);
     cluster.crash(2, CrashKind::Kill);
     cluster.crash(3, CrashKind::Kill);
-    cluster.world.run_for(Duration::from_secs(5));
+    cluster.sim.run_for(Duration::from_secs(5));
     cluster.client(|client| async move {
         let codes = client.elect(1, UNCLEAN).await;
         assert_eq!(codes, [ELIGIBLE_LEADERS_NOT_AVAILABLE; 3]);
@@ -191,7 +191,7 @@ fn snapshots_of_the_metadata_are_as_frequent_as_configured() {
             client.acquainted(3).await;
             assert_eq!(client.create(1, "spread", 1, 3).await, 0);
         });
-        cluster.world.run_for(Duration::from_secs(1));
+        cluster.sim.run_for(Duration::from_secs(1));
         let files = cluster.disk(1).files();
         files.iter().filter(|file| file.to_string_lossy().contains("/meta/")).count()
     };
@@ -218,7 +218,7 @@ fn a_node_that_reads_its_log_says_so() {
     let usual = cluster.disk(2).faults();
     cluster.disk(2).set_faults(DiskFaults { slow_by_ns: 50_000_000, ..usual.clone() });
     cluster.restart(2);
-    cluster.world.run_for(Duration::from_secs(1));
+    cluster.sim.run_for(Duration::from_secs(1));
     cluster.client(|client| async move {
         let live = client.request(2, "GET", "/health/live").await;
         assert!(live.starts_with("HTTP/1.1 200"), "{live}");
@@ -235,7 +235,7 @@ fn a_node_that_reads_its_log_says_so() {
 fn a_node_that_waits_for_its_cluster_says_so() {
     let late = Duration::from_secs(15);
     let cluster = Cluster::started_at(10, &[Duration::ZERO, late, late]);
-    cluster.world.run_for(Duration::from_secs(5));
+    cluster.sim.run_for(Duration::from_secs(5));
     cluster.client(|client| async move {
         let live = client.request(1, "GET", "/health/live").await;
         assert!(live.starts_with("HTTP/1.1 200"), "{live}");
@@ -256,7 +256,7 @@ fn a_node_that_waits_for_its_cluster_says_so() {
     });
     cluster.crash(2, CrashKind::Kill);
     cluster.crash(3, CrashKind::Kill);
-    cluster.world.run_for(Duration::from_secs(3));
+    cluster.sim.run_for(Duration::from_secs(3));
     cluster.client(|client| async move {
         let health = client.request(1, "GET", "/health").await;
         assert!(health.contains("the cluster has no majority"), "{health}");

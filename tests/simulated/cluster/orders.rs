@@ -35,7 +35,7 @@ fn waiting(node: usize, nodes: usize) -> Options {
 fn listed_nodes_found_a_cluster_when_they_are_told_to() {
     for_seeds(6, |seed| {
         let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], waiting);
-        cluster.world.run_for(Duration::from_secs(20));
+        cluster.sim.run_for(Duration::from_secs(20));
         assert!(!cluster.serves(), "nobody has asked for a cluster");
         let asked = 1 + seed as usize % 3;
         cluster.client(move |client| async move {
@@ -45,10 +45,10 @@ fn listed_nodes_found_a_cluster_when_they_are_told_to() {
             assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         });
         if seed % 2 == 1 {
-            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 30));
+            cluster.sim.run_for(Duration::from_millis(cluster.sim.random() % 30));
             cluster.crash(asked, CrashKind::PowerCut);
             cluster.restart(asked);
-            cluster.world.run_for(Duration::from_secs(10));
+            cluster.sim.run_for(Duration::from_secs(10));
         }
         if !cluster.serves() {
             // It crashed before anybody had voted.
@@ -76,7 +76,7 @@ fn nodes_join_when_they_are_told_to() {
         options
     };
     let cluster = Cluster::with_options(7, &[Duration::ZERO; 3], options);
-    cluster.world.run_for(Duration::from_secs(5));
+    cluster.sim.run_for(Duration::from_secs(5));
     assert!(!cluster.serves());
     cluster.client(|client| async move {
         let response = client.order(1, "/cluster/init").await;
@@ -141,20 +141,20 @@ fn a_founder_that_asks_itself_founds_nothing() {
         options
     };
     let cluster = Cluster::with_options(9, &[Duration::ZERO; 3], asking);
-    cluster.world.set_name("all", Some(cluster.node(2)));
+    cluster.sim.set_name("all", Some(cluster.node(2)));
     cluster.await_starts(1);
     let id = cluster.id();
     cluster.client(|client| async move { client.acquainted(3).await });
-    cluster.world.run_for(Duration::from_secs(3));
+    cluster.sim.run_for(Duration::from_secs(3));
     cluster.wipe(1);
     for node in [2, 3] {
         cluster.crash(node, CrashKind::Kill);
     }
-    cluster.world.set_name("all", Some(cluster.node(1)));
+    cluster.sim.set_name("all", Some(cluster.node(1)));
     cluster.restart(1);
-    cluster.world.run_for(Duration::from_secs(30));
+    cluster.sim.run_for(Duration::from_secs(30));
     assert_eq!(cluster.id(), id);
-    cluster.world.set_name("all", Some(cluster.node(3)));
+    cluster.sim.set_name("all", Some(cluster.node(3)));
     [2, 3].into_iter().for_each(|node| cluster.restart(node));
     cluster.await_start_of(1, 2);
     assert_eq!(cluster.id(), id);
@@ -164,13 +164,13 @@ fn lose_a_founder(cluster: &Cluster) {
     cluster.await_starts(1);
     let id = cluster.id();
     cluster.client(|client| async move { client.acquainted(3).await });
-    cluster.world.run_for(Duration::from_secs(3));
+    cluster.sim.run_for(Duration::from_secs(3));
     cluster.wipe(1);
     cluster.isolate(1);
     cluster.restart(1);
-    cluster.world.run_for(Duration::from_secs(60));
+    cluster.sim.run_for(Duration::from_secs(60));
     assert_eq!(cluster.id(), id);
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     cluster.await_start_of(1, 2);
     assert_eq!(cluster.id(), id);
 }
@@ -186,7 +186,7 @@ fn one_node_goes_on_when_the_others_are_lost() {
             cluster.crash(node, CrashKind::PowerCut);
         }
         // With the first seed nothing comes in between.
-        let interrupted = if seed == 0 { 0 } else { cluster.world.random() % 200 };
+        let interrupted = if seed == 0 { 0 } else { cluster.sim.random() % 200 };
         cluster.force(left, interrupted);
         cluster.client(move |client| async move {
             assert_eq!(client.leaders(left, "spread").await, [left; 3]);
@@ -206,7 +206,7 @@ fn one_node_goes_on_when_the_others_are_lost() {
             }
         });
         cluster.restart(old);
-        cluster.world.run_for(Duration::from_secs(10));
+        cluster.sim.run_for(Duration::from_secs(10));
         cluster.client(move |client| async move {
             let health = client.request(old, "GET", "/health").await;
             assert!(health.contains(r#""status":"waiting""#), "{health}");
@@ -242,8 +242,8 @@ fn a_replica_that_was_being_filled_goes_on_alone() {
         file.starts_with("/data/topics") && file.extension().is_some_and(|it| it == "log")
     };
     let has_begun = || cluster.disk(3).files().iter().any(is_segment);
-    assert!(cluster.world.run_until(|_| has_begun(), Duration::from_secs(60)));
-    cluster.world.run_for(Duration::from_millis(200));
+    assert!(cluster.sim.run_until(|_| has_begun(), Duration::from_secs(60)));
+    cluster.sim.run_for(Duration::from_millis(200));
     (1..=3).for_each(|node| cluster.crash(node, CrashKind::PowerCut));
     cluster.disk(3).set_faults(DiskFaults::default());
     cluster.force(3, 0);

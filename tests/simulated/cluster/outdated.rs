@@ -45,11 +45,11 @@ fn codes_of_replaced_leader(
     mutation: Option<Mutation>,
 ) -> Vec<(i32, i16)> {
     let cluster = with_records(8, 2);
-    mutation.into_iter().for_each(|it| cluster.world.mutate(it));
+    mutation.into_iter().for_each(|it| cluster.sim.mutate(it));
     if !hears_of_successor {
         cluster.isolate(OLD);
     }
-    cluster.world.pause(cluster.node(OLD));
+    cluster.sim.pause(cluster.node(OLD));
     cluster.client(|client| async move {
         client.leaders_but(2, "spread", OLD).await;
         let leader = client.leaders(2, "spread").await[0];
@@ -73,10 +73,10 @@ fn codes_of_replaced_leader(
             responses.borrow_mut().push((request, code));
         }));
     }
-    cluster.world.run_for(Duration::from_millis(100));
+    cluster.sim.run_for(Duration::from_millis(100));
     cluster.isolate(OLD);
-    cluster.world.resume(cluster.node(OLD));
-    let all = |_: &rt::sim::World| asked.iter().all(|flag: &Rc<Cell<bool>>| flag.get());
-    assert!(cluster.world.run_until(all, Duration::from_secs(30)), "it does not answer");
+    cluster.sim.resume(cluster.node(OLD));
+    let all = |_: &rt::sim::Simulation| asked.iter().all(|flag: &Rc<Cell<bool>>| flag.get());
+    assert!(cluster.sim.run_until(all, Duration::from_secs(30)), "it does not answer");
     responses.take()
 }

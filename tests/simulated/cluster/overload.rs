@@ -19,7 +19,7 @@ fn started(seed: u64, shards: [u16; 3], partitions: usize) -> Cluster {
     });
     for (node, shards) in (1..).zip(shards) {
         cluster.crash(node, CrashKind::Kill);
-        cluster.world.set_shards(cluster.node(node), shards);
+        cluster.sim.set_shards(cluster.node(node), shards);
         cluster.restart(node);
     }
     cluster.await_starts(1);
@@ -39,7 +39,7 @@ fn settled(cluster: &Cluster, nodes: &[i32]) -> Vec<MetadataResponsePartition> {
             && nodes.contains(&partition.leader_id.0)
     };
     for _ in 0..30 {
-        cluster.world.run_for(10 * SECOND);
+        cluster.sim.run_for(10 * SECOND);
         let partitions =
             cluster.ask(async |client| client.metadata(1).await.topics.remove(0).partitions);
         if partitions.iter().all(is_settled) {
@@ -72,7 +72,7 @@ fn elections_die_down_although_the_cpu_is_short() {
         let cluster = started(seed, [1; 3], 3000);
         let first = settled(&cluster, &[1, 2, 3]);
         write(&cluster, &first, 0);
-        cluster.world.set_cpu_cost(Duration::from_micros(3));
+        cluster.sim.set_cpu_cost(Duration::from_micros(3));
         cluster.crash(3, [CrashKind::Kill, CrashKind::PowerCut][seed as usize % 2]);
         let second = settled(&cluster, &[1, 2]);
         cluster.restart(3);
@@ -92,23 +92,23 @@ fn many_idle_partitions_recover_from_overlapping_faults() {
         let cluster = started(seed, [1, 2, 1], 1500);
         for round in 0..3 {
             for _ in 0..4 {
-                let node = 1 + cluster.world.random() as usize % 3;
-                match cluster.world.random() % 4 {
+                let node = 1 + cluster.sim.random() as usize % 3;
+                match cluster.sim.random() % 4 {
                     _ if !cluster.is_running(node) => cluster.restart(node),
                     0 => cluster.crash(node, CrashKind::Kill),
                     1 => cluster.crash(node, CrashKind::PowerCut),
                     2 => cluster.isolate(node),
-                    _ => cluster
-                        .world
-                        .cut_connections(cluster.node(node), cluster.node(node % 3 + 1)),
+                    _ => {
+                        cluster.sim.cut_connections(cluster.node(node), cluster.node(node % 3 + 1))
+                    }
                 }
-                cluster.world.run_for(Duration::from_millis(1 << (cluster.world.random() % 12)));
+                cluster.sim.run_for(Duration::from_millis(1 << (cluster.sim.random() % 12)));
             }
-            cluster.world.heal_all();
+            cluster.sim.heal_all();
             (1..=3)
                 .filter(|node| !cluster.is_running(*node))
                 .for_each(|node| cluster.restart(node));
-            cluster.world.run_for(40 * SECOND);
+            cluster.sim.run_for(40 * SECOND);
             write(&cluster, &settled(&cluster, &[1, 2, 3]), round);
         }
     });

@@ -22,9 +22,9 @@ fn with_spare(spare_bytes: [u64; 4]) -> Cluster {
             }
         }
     });
-    cluster.world.run_for(12 * SECOND);
+    cluster.sim.run_for(12 * SECOND);
     (1..).zip(spare_bytes).for_each(|(node, bytes)| leave_spare(&cluster, node, bytes));
-    cluster.world.run_for(2 * SECOND);
+    cluster.sim.run_for(2 * SECOND);
     assert_eq!(replicas_by_node(&cluster, TOPIC), [3; 4]);
     cluster
 }
@@ -52,7 +52,7 @@ fn assert_writable(cluster: &Cluster) {
 fn the_replicas_of_a_dead_node_move_only_where_they_fit() {
     let cluster = with_spare([5 * MIB, MIB, MIB, MIB]);
     cluster.crash(4, CrashKind::Kill);
-    cluster.world.run_for(35 * SECOND);
+    cluster.sim.run_for(35 * SECOND);
     assert_writable(&cluster);
     assert_eq!(replicas_by_node(&cluster, TOPIC), [4, 3, 3, 2]);
     for node in 1..=3 {
@@ -60,7 +60,7 @@ fn the_replicas_of_a_dead_node_move_only_where_they_fit() {
         cluster.ask(async move |client| client.shows(node, "/health", reason).await);
     }
     (2..=3).for_each(|node| leave_spare(&cluster, node, 5 * MIB));
-    cluster.world.run_for(15 * SECOND);
+    cluster.sim.run_for(15 * SECOND);
     assert_eq!(replicas_by_node(&cluster, TOPIC), [4, 4, 4, 0]);
 }
 

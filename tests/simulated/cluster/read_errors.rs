@@ -66,7 +66,7 @@ fn cluster(seed: u64, reader: Reader) -> Cluster {
     // A stop flushes the records to their segment.
     cluster.stop(1);
     cluster.revive(1);
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     elect_first(&cluster);
     cluster
 }
@@ -92,7 +92,7 @@ fn records_at(cluster: &Cluster, node: usize) -> i32 {
 
 fn bad_sectors(seed: u64, reader: Reader, mutation: Option<Mutation>) -> Result<(), String> {
     let cluster = cluster(seed, reader);
-    mutation.into_iter().for_each(|mutation| cluster.world.mutate(mutation));
+    mutation.into_iter().for_each(|mutation| cluster.sim.mutate(mutation));
     let disk = cluster.disk(1);
     let segments = disk.files().into_iter().filter(|file| {
         file.starts_with("/data/topics") && file.extension().is_some_and(|it| it == "log")
@@ -101,16 +101,16 @@ fn bad_sectors(seed: u64, reader: Reader, mutation: Option<Mutation>) -> Result<
     match reader {
         Reader::Consumer | Reader::ConsumerWithoutRefill => {
             assert_eq!(records_at(&cluster, 1), 0);
-            cluster.world.run_for(3 * SECOND);
+            cluster.sim.run_for(3 * SECOND);
             let leader = cluster.ask(async |client| client.leaders(2, "spread").await[0]);
             if records_at(&cluster, leader) != RECORDS {
                 return Err(format!("STUCK: node {leader} leads, and serves no records"));
             }
         }
         Reader::Follower => cluster.revive(3),
-        Reader::Scrub | Reader::ScrubOfKept => cluster.world.run_for(60 * SECOND),
+        Reader::Scrub | Reader::ScrubOfKept => cluster.sim.run_for(60 * SECOND),
     }
-    cluster.world.run_for(20 * SECOND);
+    cluster.sim.run_for(20 * SECOND);
     match (refills(&cluster), [1, 2, 3].map(|node| records_at(&cluster, node))) {
         (0, [0, RECORDS, RECORDS]) if reader == Reader::ConsumerWithoutRefill => Ok(()),
         (1, [RECORDS, RECORDS, RECORDS]) if reader != Reader::ConsumerWithoutRefill => Ok(()),
@@ -149,22 +149,22 @@ fn a_shortage_of_memory_or_files_is_not_corruption() {
             let done = cluster.begin_client(move |client| async move {
                 client.fetch(1, "spread", 0, offset.into(), 11).await;
             });
-            let (until, mut failures) = (cluster.world.now() + SECOND / 2, 0);
-            cluster.world.run_until(
-                |world| {
+            let (until, mut failures) = (cluster.sim.now() + SECOND / 2, 0);
+            cluster.sim.run_until(
+                |sim| {
                     let disk = cluster.disk(1);
                     failures += usize::from(disk.faults().fail_next_read.is_none());
                     disk.set_faults(DiskFaults { fail_next_read: Some(code), ..disk.faults() });
-                    world.now() >= until
+                    sim.now() >= until
                 },
                 SECOND,
             );
             cluster.disk(1).set_faults(DiskFaults::default());
-            cluster.world.run_for(SECOND);
+            cluster.sim.run_for(SECOND);
             assert!(done.get() && failures > 2, "{failures} failures at offset {offset}");
         }
     }
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     assert_eq!((refills(&cluster), records_at(&cluster, 1)), (0, RECORDS));
 }
 
@@ -176,7 +176,7 @@ fn a_lost_kept_file_is_re_replicated_and_a_lost_table_rebuilt() {
         let mut files = cluster.disk(1).files().into_iter();
         let file = files.find(|it| it.to_string_lossy().ends_with(suffix)).expect("a hole");
         assert!(cluster.disk(1).remove_file(file));
-        cluster.world.run_for(60 * SECOND);
+        cluster.sim.run_for(60 * SECOND);
         assert_eq!(
             (refills(&cluster), records_at(&cluster, 1)),
             (usize::from(suffix == ".kept"), RECORDS)

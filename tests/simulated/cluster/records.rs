@@ -31,7 +31,7 @@ fn reading(domain: &str, expected: u16, mut options: Options) -> Options {
 fn publish(cluster: &Cluster, name: &str, hosts: impl Iterator<Item = String>) {
     let hosts: Vec<_> = hosts.collect();
     let records: Vec<_> = hosts.iter().map(|host| (host.as_str(), 9093)).collect();
-    cluster.world.set_services(name, Ok(&records));
+    cluster.sim.set_services(name, Ok(&records));
 }
 
 /// From now on `readers` see records of the nodes `named`.
@@ -43,15 +43,15 @@ fn show(cluster: &Cluster, readers: &[usize], named: &[usize]) {
 }
 
 fn stays_unfounded(cluster: &Cluster, time: Duration) {
-    cluster.world.run_for(time);
+    cluster.sim.run_for(time);
     assert!(!cluster.serves());
 }
 
 fn is_founded_when_steady(cluster: &Cluster) {
     stays_unfounded(cluster, STEADY);
-    let steady = cluster.world.now();
+    let steady = cluster.sim.now();
     cluster.await_starts(1);
-    assert!(cluster.world.now() - steady <= READY_LIMIT);
+    assert!(cluster.sim.now() - steady <= READY_LIMIT);
     cluster.id();
 }
 
@@ -92,7 +92,7 @@ fn a_node_that_restarts_or_cannot_read_the_records_waits_anew() {
     cluster.crash(2, CrashKind::PowerCut);
     cluster.restart(2);
     stays_unfounded(&cluster, seconds(8));
-    cluster.world.set_services("_chronik-raft._tcp.view3", Err("SERVFAIL"));
+    cluster.sim.set_services("_chronik-raft._tcp.view3", Err("SERVFAIL"));
     stays_unfounded(&cluster, seconds(20));
     show(&cluster, &[3], &[1, 2, 3]);
     is_founded_when_steady(&cluster);
@@ -110,7 +110,7 @@ fn two_halves_of_a_cut_network_found_nothing_when_their_records_shrink() {
     }
     ALL.chunks(3).for_each(|half| show(&cluster, half, half));
     stays_unfounded(&cluster, seconds(30));
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     stays_unfounded(&cluster, seconds(30));
     show(&cluster, &ALL, &ALL);
     is_founded_when_steady(&cluster);
@@ -125,8 +125,8 @@ fn a_crash_in_the_founding_and_new_records_lead_to_one_cluster() {
         stays_unfounded(&cluster, seconds(12));
         let node = 1 + seed as usize % 3;
         let operation = cluster.disk(node).operations() + 1 + seed / 3 % 8 * 5;
-        cluster.world.crash_at_disk_operation(cluster.node(node), operation, CrashKind::PowerCut);
-        assert!(cluster.world.run_until(|_| !cluster.is_running(node), STEADY));
+        cluster.sim.crash_at_disk_operation(cluster.node(node), operation, CrashKind::PowerCut);
+        assert!(cluster.sim.run_until(|_| !cluster.is_running(node), STEADY));
         show(&cluster, &ALL, &[1, 2, 3, 4]);
         cluster.restart(node);
         cluster.await_starts(1);
@@ -139,11 +139,11 @@ fn a_crash_in_the_founding_and_new_records_lead_to_one_cluster() {
 fn nodes_that_are_added_to_the_records_join() {
     let cluster = Cluster::with_options(5, &[0, 0, 0, 30, 30, 30].map(seconds), counting);
     show(&cluster, &ALL, &[1, 2, 3]);
-    cluster.world.run_for(seconds(25));
+    cluster.sim.run_for(seconds(25));
     let id = cluster.id();
     (1..=3).for_each(|node| cluster.crash(node, CrashKind::Kill));
     show(&cluster, &ALL, &ALL);
-    cluster.world.run_for(seconds(40));
+    cluster.sim.run_for(seconds(40));
     (1..=3).for_each(|node| cluster.restart(node));
     cluster.await_starts(1);
     assert_eq!(cluster.id(), id);
@@ -154,7 +154,7 @@ fn nodes_with_and_without_an_expected_number_found_together_under_the_port_name_
     let mixed =
         |node, nodes| reading("test", if node == 2 { 0 } else { 3 }, discovering(node, nodes));
     let cluster = Cluster::with_options(6, &[Duration::ZERO; 3], mixed);
-    cluster.world.set_services("_chronik-raft._tcp.test", Err("REFUSED"));
+    cluster.sim.set_services("_chronik-raft._tcp.test", Err("REFUSED"));
     publish(&cluster, "_raft._tcp.test", (1..=3).map(|node| format!("broker{node}")));
     is_founded_when_steady(&cluster);
 }
@@ -163,7 +163,7 @@ fn nodes_with_and_without_an_expected_number_found_together_under_the_port_name_
 fn the_port_name_chronik_raft_comes_first() {
     let cluster = Cluster::with_options(7, &[Duration::ZERO; 3], counting);
     publish(&cluster, "_raft._tcp.view1", ["elsewhere".to_owned()].into_iter());
-    cluster.world.run_for(seconds(5));
+    cluster.sim.run_for(seconds(5));
     show(&cluster, &ALL, &[1, 2, 3]);
     is_founded_when_steady(&cluster);
 }
@@ -178,7 +178,7 @@ fn pods_that_are_added_found_nothing() {
         options
     };
     let cluster = Cluster::with_options(8, &[Duration::ZERO; 3], pods);
-    (1..=3).for_each(|node| cluster.world.set_name(&pod(node), Some(cluster.node(node))));
+    (1..=3).for_each(|node| cluster.sim.set_name(&pod(node), Some(cluster.node(node))));
     publish(&cluster, "_chronik-raft._tcp.chronik.svc", (1..=3).map(pod));
     stays_unfounded(&cluster, seconds(40));
 }

@@ -96,14 +96,14 @@ fn each_record_arrives_once_while_leaders_change() {
         let reading =
             cluster.job(async |client| Consumer::new(metadata(&client).await).read(450).await);
         for node in 1..=3 {
-            cluster.world.run_for(2 * SECOND);
+            cluster.sim.run_for(2 * SECOND);
             cluster.crash(node, [CrashKind::Kill, CrashKind::PowerCut][(seed as usize + node) % 2]);
-            cluster.world.run_for(2 * SECOND);
+            cluster.sim.run_for(2 * SECOND);
             cluster.revive(node);
         }
         assert!(!writing.is_done());
-        writing.finish(&cluster.world, 3 * LIMIT);
-        reading.finish(&cluster.world, LIMIT).unwrap();
+        writing.finish(&cluster.sim, 3 * LIMIT);
+        reading.finish(&cluster.sim, LIMIT).unwrap();
     });
 }
 
@@ -141,11 +141,11 @@ fn idle_and_offline_partitions_delay_no_other() {
         assert_eq!(processed.take(), Vec::from_iter(0..80));
     });
     for _ in (0..60).take_while(|_| !is_warm.get()) {
-        cluster.world.run_for(SECOND);
+        cluster.sim.run_for(SECOND);
     }
-    cluster.world.run_for(5 * SECOND);
+    cluster.sim.run_for(5 * SECOND);
     cluster.crash(3, CrashKind::PowerCut);
-    job.finish(&cluster.world, 2 * LIMIT);
+    job.finish(&cluster.sim, 2 * LIMIT);
 }
 
 /// Each node is paused in one run, so each coordinator is too.
@@ -195,10 +195,10 @@ fn clients_keep_reading_and_can_exit_beside_a_paused_broker() {
             assert_eq!(successor.join().await.unwrap()[busy as usize].1, Some(12));
         });
         for _ in (0..600).take_while(|_| !is_warm.get()) {
-            cluster.world.run_for(SECOND / 10);
+            cluster.sim.run_for(SECOND / 10);
         }
-        cluster.world.pause(cluster.node(paused));
-        job.finish(&cluster.world, 2 * LIMIT);
+        cluster.sim.pause(cluster.node(paused));
+        job.finish(&cluster.sim, 2 * LIMIT);
     }
 }
 

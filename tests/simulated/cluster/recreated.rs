@@ -24,7 +24,7 @@ fn replicas_of_a_topic_that_is_gone_are_not_taken_for_those_of_its_successor() {
             client.in_sync(1, "spread", &[1, 2, 3]).await;
         });
         // Its records are in segments by now.
-        cluster.world.run_for(Duration::from_secs(7));
+        cluster.sim.run_for(Duration::from_secs(7));
         let away = 1 + seed as usize % 3;
         let asked = away % 3 + 1;
         let topics = move |cluster: &Cluster| -> BTreeSet<String> {
@@ -58,7 +58,7 @@ fn replicas_of_a_topic_that_is_gone_are_not_taken_for_those_of_its_successor() {
                 assert_eq!((found.code, found.records), (0, 4));
             }
         });
-        cluster.world.run_for(Duration::from_secs(8));
+        cluster.sim.run_for(Duration::from_secs(8));
         assert!(topics(&cluster).is_disjoint(&old), "{:?} and {old:?}", topics(&cluster));
     });
 }

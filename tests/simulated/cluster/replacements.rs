@@ -30,7 +30,7 @@ fn a_node_that_has_missed_a_snapshot_gets_it_from_a_leader_that_has_joined() {
         write(&client, 1, 0..1).await;
         client.configure(1, "spread", 20).await;
     });
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.crash(3, CrashKind::Kill);
     cluster.client(|client| async move {
         let response = client.post(1, "/admin/transfer-leader?topic=__meta&to=2").await;
@@ -57,9 +57,9 @@ fn founders_without_their_disks_found_nothing_while_a_member_runs() {
         cluster.await_starts(1);
         cluster.client(|client| async move { client.voters(1, 5).await });
         lost.iter().for_each(|node| drop(cluster.wipe(*node)));
-        cluster.world.run_for(5 * SECOND);
+        cluster.sim.run_for(5 * SECOND);
         lost.iter().for_each(|node| cluster.restart(*node));
-        cluster.world.run_for(30 * SECOND);
+        cluster.sim.run_for(30 * SECOND);
         cluster.id();
         if lost.len() == 3 {
             cluster.client(|client| async move {
@@ -84,7 +84,7 @@ fn a_cluster_that_was_rebuilt_from_one_node_survives_its_failure() {
             assert_eq!(client.create(1, "spread", 1, 3).await, 0);
             write(&client, 1, 0..3).await;
         });
-        cluster.world.run_for(3 * SECOND);
+        cluster.sim.run_for(3 * SECOND);
         (1..=3).for_each(|node| cluster.crash(node, CrashKind::Kill));
         cluster.force(3, 0);
         (4..=5).for_each(|node| cluster.await_start_of(node, 1));
@@ -93,7 +93,7 @@ fn a_cluster_that_was_rebuilt_from_one_node_survives_its_failure() {
             client.moved(3, &[3, 4, 5]).await;
             client.voters(3, 3).await;
         });
-        cluster.world.run_for(SECOND);
+        cluster.sim.run_for(SECOND);
         cluster.crash(3, CrashKind::Kill);
         cluster.client(|client| async move {
             client.leaders_but(4, "spread", 3).await;
@@ -127,8 +127,8 @@ fn a_listed_node_is_replaced_by_one_at_another_address() {
     cluster.wipe(3);
     cluster.client(|client| async move { client.unregister(1, 3).await });
     replaced.set(true);
-    cluster.world.set_name("broker3", None);
-    cluster.world.set_name("elsewhere", Some(cluster.node(3)));
+    cluster.sim.set_name("broker3", None);
+    cluster.sim.set_name("elsewhere", Some(cluster.node(3)));
     cluster.revive(3);
     cluster.client(|client| async move {
         client.moved(1, &[1, 2, 3]).await;

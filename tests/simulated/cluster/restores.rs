@@ -40,13 +40,13 @@ fn a_node_with_another_history_is_fenced_or_ends() {
             });
         }
         cluster.client(move |client| async move { write(&client, 1, 3..3 + lost).await });
-        cluster.world.run_for(SECOND);
+        cluster.sim.run_for(SECOND);
         (1..=3).for_each(|node| cluster.crash(node, CrashKind::Kill));
         (1..=2).zip(&copies).for_each(|(node, copy)| cluster.replace_disk(node, copy));
         restart(&cluster, &[1, 2]);
         cluster.client(move |client| async move { write(&client, 1, 3..3 + new).await });
         cluster.restart(3);
-        cluster.world.run_for(20 * SECOND);
+        cluster.sim.run_for(20 * SECOND);
         if let Some((node, reason)) = cluster.take_refusals().pop() {
             assert!(node == 3 && reason.contains("restored from a copy"), "{node}: {reason}");
             return;

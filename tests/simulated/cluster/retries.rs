@@ -262,7 +262,7 @@ fn retries_come_first_after_a_truncation() {
         assert_eq!(rt::join_all(appends).await, [NOT_LEADER; 2]);
         client.leaders_but(2, TOPIC, 1).await;
     });
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     cluster.client(|client| async move {
         client.await_leader(1).await;
         client.connect_to(1).await.assert_retries_come_first().await;
@@ -276,16 +276,16 @@ fn retries_come_first_after_a_full_disk() {
     let cluster = with_topic(1);
     let space = cluster.disk(1).space();
     cluster.disk(1).set_capacity(space.total_bytes - space.available_bytes + RESERVE_BYTES / 2);
-    cluster.world.run_for(NOTICED_AFTER);
+    cluster.sim.run_for(NOTICED_AFTER);
     let done = cluster.begin_client(|client| async move {
         let mut connection = client.connect_to(1).await;
         connection.send_failing_batches(STORAGE_ERROR).await;
         client.shard.sleep(2 * NOTICED_AFTER).await;
         connection.assert_retries_come_first().await;
     });
-    cluster.world.run_for(NOTICED_AFTER);
+    cluster.sim.run_for(NOTICED_AFTER);
     cluster.disk(1).set_capacity(space.total_bytes);
-    assert!(cluster.world.run_until(|_| done.get(), LIMIT), "the client hangs");
+    assert!(cluster.sim.run_until(|_| done.get(), LIMIT), "the client hangs");
 }
 
 #[test]
@@ -318,8 +318,8 @@ fn retries_come_first_after_a_silent_transaction_coordinator() {
     };
     cluster.isolate(1);
     assert_response(0, NOT_ENOUGH_REPLICAS);
-    cluster.world.heal_all();
-    cluster.world.run_for(Duration::from_secs(10));
+    cluster.sim.heal_all();
+    cluster.sim.run_for(Duration::from_secs(10));
     for (batch, code) in [(1, NOT_ENOUGH_REPLICAS), (0, 0), (1, 0)] {
         assert_response(batch, code);
     }

@@ -77,11 +77,11 @@ fn nodes_restart_in_turn_while_replicas_move() {
             assert_eq!(client.create(1, "moving", PARTITIONS, 3).await, 0);
             client.leaders(1, "moving").await;
         });
-        let gaps = Gaps::new(RefCell::new(vec![(cluster.world.now(), Duration::ZERO); PARTITIONS]));
+        let gaps = Gaps::new(RefCell::new(vec![(cluster.sim.now(), Duration::ZERO); PARTITIONS]));
         let probed = gaps.clone();
         cluster.begin_client(move |client| probe(client, probed.clone()));
         for node in 1..=NODES {
-            cluster.world.run_for(Duration::from_secs(2));
+            cluster.sim.run_for(Duration::from_secs(2));
             let rounds = (node - 1) * MOVES / NODES + 1..=node * MOVES / NODES;
             let moved = cluster.begin_client(move |client| move_all(client, rounds.clone()));
             let asked = node % NODES + 1;
@@ -89,13 +89,13 @@ fn nodes_restart_in_turn_while_replicas_move() {
             cluster.client(move |client| async move {
                 client.moves_under_way(asked, PARTITIONS / 4).await
             });
-            let began = cluster.world.now();
+            let began = cluster.sim.now();
             cluster.stop(node);
-            println!("node {node} has stopped in {:?}", cluster.world.now() - began);
+            println!("node {node} has stopped in {:?}", cluster.sim.now() - began);
             // Only the moves to that node are sure to wait for it.
             cluster.client(move |client| async move { client.moves_under_way(asked, 1).await });
             cluster.revive(node);
-            assert!(cluster.world.run_until(|_| moved.get(), LIMIT), "moves are refused");
+            assert!(cluster.sim.run_until(|_| moved.get(), LIMIT), "moves are refused");
         }
         cluster.client(|client| async move {
             for partition in 0..PARTITIONS {
@@ -104,8 +104,8 @@ fn nodes_restart_in_turn_while_replicas_move() {
             }
         });
         // A partition that never takes a record again has one long gap at the end.
-        cluster.world.run_for(GAP_MAX);
-        let now = cluster.world.now();
+        cluster.sim.run_for(GAP_MAX);
+        let now = cluster.sim.now();
         let gap = |(last, longest): &(Instant, Duration)| now.saturating_since(*last).max(*longest);
         let longest = gaps.borrow().iter().map(gap).max();
         println!("seed {seed}: no partition took nothing for more than {longest:?}");

@@ -223,7 +223,7 @@ impl Book {
         let audit = stage
             .cluster
             .job(async move |client| book.add(&client, 1).await.and(book.audit(&client).await));
-        stage.cluster.world.run_until(|_| audit.is_done(), Duration::from_secs(600));
+        stage.cluster.sim.run_until(|_| audit.is_done(), Duration::from_secs(600));
         audit.take().ok_or("STUCK: the schema registry does not respond")??;
         Ok(self.0.borrow().names.len())
     }
@@ -238,7 +238,7 @@ fn three(seed: u64) -> Cluster {
 fn under_faults(seed: u64, mutation: Option<Mutation>) -> Result<usize, String> {
     let stage = Stage::on(three(seed), 3, 3);
     stage.history.borrow_mut().is_light = true;
-    mutation.into_iter().for_each(|it| stage.cluster.world.mutate(it));
+    mutation.into_iter().for_each(|it| stage.cluster.sim.mutate(it));
     let book = Book::start(&stage, 60);
     (0..4).try_for_each(|_| stage.round())?;
     stage.settle()?;

@@ -36,7 +36,7 @@ fn equally_busy_disks_keep_their_share_of_the_leaders() {
             // On slower disks, the votes of a transfer can outlast an election timeout.
             let faults = DiskFaults { slow_by_ns: 165_000_000, ..DiskFaults::default() };
             cluster.disk(node).set_faults(faults);
-            cluster.world.run_for(seconds * SECOND);
+            cluster.sim.run_for(seconds * SECOND);
             cluster.ask(async |client| client.leaders(1, TOPIC).await)
         };
         assert!(!saturate(2, 10).contains(&2), "one slow disk is a fault of its node");
@@ -56,12 +56,12 @@ fn a_node_that_resumes_late_keeps_its_replicas_and_its_vote() {
         || cluster.ask(async |client| (client.assignments(1).await, client.voting(1).await));
     let before = state();
     let late = *before.1.iter().max().expect("a voter");
-    (1..=6).for_each(|node| cluster.world.pause(cluster.node(node)));
-    cluster.world.run_for(60 * SECOND);
-    (1..=6).filter(|node| *node != late).for_each(|node| cluster.world.resume(cluster.node(node)));
-    cluster.world.run_for(10 * SECOND);
+    (1..=6).for_each(|node| cluster.sim.pause(cluster.node(node)));
+    cluster.sim.run_for(60 * SECOND);
+    (1..=6).filter(|node| *node != late).for_each(|node| cluster.sim.resume(cluster.node(node)));
+    cluster.sim.run_for(10 * SECOND);
     assert_eq!(state(), before);
-    cluster.world.run_for(30 * SECOND);
+    cluster.sim.run_for(30 * SECOND);
     let (assignments, voters) = state();
     assert!(!assignments.concat().contains(&late) && !voters.contains(&late), "it stays away");
 }
@@ -86,7 +86,7 @@ fn a_cluster_serves_again_after_all_its_addresses_have_changed() {
         let name = |has_node: bool| {
             for node in 1..=5 {
                 let host = format!("n{node}-{}", generation.get());
-                cluster.world.set_name(&host, has_node.then(|| cluster.node(node)));
+                cluster.sim.set_name(&host, has_node.then(|| cluster.node(node)));
             }
         };
         name(true);
@@ -98,7 +98,7 @@ fn a_cluster_serves_again_after_all_its_addresses_have_changed() {
         for round in 0..2 {
             // The seed lacks metadata that the others have, so it cannot be elected.
             cluster.crash(1, CrashKind::Kill);
-            cluster.world.run_for(3 * SECOND);
+            cluster.sim.run_for(3 * SECOND);
             let topic = ["first", "second"][round];
             assert_eq!(cluster.ask(async move |client| client.create(2, topic, 1, 1).await), 0);
             (2..=5).for_each(|node| cluster.crash(node, CrashKind::Kill));
@@ -107,7 +107,7 @@ fn a_cluster_serves_again_after_all_its_addresses_have_changed() {
             name(true);
             (1..=5).for_each(|node| cluster.restart(node));
             cluster.await_starts(round as u32 + 2);
-            cluster.world.run_for(12 * SECOND);
+            cluster.sim.run_for(12 * SECOND);
             cluster
                 .ask(async move |client| write(&client, 3, round as i64..round as i64 + 1).await);
         }

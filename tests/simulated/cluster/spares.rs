@@ -62,7 +62,7 @@ fn survives_each_node(cluster: &Cluster, records: i64, end: impl Fn(usize)) {
             }
         });
         cluster.revive(node);
-        cluster.world.run_for(Duration::from_secs(8));
+        cluster.sim.run_for(Duration::from_secs(8));
     }
 }
 
@@ -213,7 +213,7 @@ fn a_corrupt_leader_is_refilled_from_the_spare() {
     cluster.stop(1);
     assert_eq!(cluster.damage_segments(1), 1);
     cluster.revive(1);
-    cluster.world.run_for(Duration::from_secs(60));
+    cluster.sim.run_for(Duration::from_secs(60));
     assert_eq!(cluster.ask(async |client| client.fetch(1, "spread", 0, 0, 11).await.records), 5);
 }
 

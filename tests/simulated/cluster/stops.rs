@@ -23,7 +23,7 @@ fn cluster(seed: u64, nodes: usize) -> Cluster {
         assert_eq!(client.create(1, "single", nodes, 1).await, 0);
         write(&client, 1, 0..1).await;
     });
-    cluster.world.run_for(5 * SECOND);
+    cluster.sim.run_for(5 * SECOND);
     cluster
 }
 
@@ -39,7 +39,7 @@ fn expect(cluster: &Cluster, asked: usize, query: &str, status: u16, text: &str)
 
 /// Waits for `seconds`, and counts the Raft groups of `spread` and `__meta` that the node leads.
 fn led_by(cluster: &Cluster, node: usize, seconds: u32) -> usize {
-    cluster.world.run_for(seconds * SECOND);
+    cluster.sim.run_for(seconds * SECOND);
     cluster.ask(async move |client| {
         let asked = node % 3 + 1;
         let controller = client.metadata(asked).await.controller_id.0 as usize;
@@ -67,7 +67,7 @@ fn one_of_three_simultaneous_requests_is_granted_until_its_node_is_back() {
         cluster.stop(first);
         expect(&cluster, next, "allow-stop", 409, "has not restarted");
         cluster.revive(first);
-        cluster.world.run_for(8 * SECOND);
+        cluster.sim.run_for(8 * SECOND);
         expect(&cluster, next, "allow-stop", 200, "600000");
     });
 }
@@ -77,9 +77,9 @@ fn an_unused_grant_outlasts_the_controller_and_expires() {
     let cluster = cluster(1, 3);
     expect(&cluster, 1, "allow-stop?node=2", 200, "");
     cluster.ask(async |client| client.post(1, "/admin/transfer-leader?topic=__meta").await);
-    cluster.world.run_for(590 * SECOND);
+    cluster.sim.run_for(590 * SECOND);
     expect(&cluster, 1, "allow-stop?node=3", 409, "node 2");
-    cluster.world.run_for(15 * SECOND);
+    cluster.sim.run_for(15 * SECOND);
     expect(&cluster, 1, "allow-stop?node=3", 200, "");
 }
 
@@ -89,11 +89,11 @@ fn only_the_node_that_is_cut_off_may_stop_unless_an_operator_insists() {
     cluster.isolate(3);
     // Nobody has noticed it yet.
     expect(&cluster, 1, "allow-stop?node=2", 409, "");
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     expect(&cluster, 1, "allow-stop?node=2", 409, "wait for node 3");
     expect(&cluster, 3, "allow-stop?node=2", 409, "no controller");
     expect(&cluster, 3, "allow-stop?node=1", 409, "no controller");
-    cluster.world.run_for(25 * SECOND);
+    cluster.sim.run_for(25 * SECOND);
     // A node without a quorum judges nobody by silence.
     expect(&cluster, 3, "allow-stop?node=2", 409, "no controller");
     expect(&cluster, 1, "allow-stop?node=3&maintenance=true", 200, r#""expires_in_ms":null"#);
@@ -118,7 +118,7 @@ fn with_one_partition_on_node_3() -> Cluster {
         }
         client.shows(1, "/cluster/moves", r#""partitions":0"#).await;
     });
-    cluster.world.run_for(8 * SECOND);
+    cluster.sim.run_for(8 * SECOND);
     cluster
 }
 
@@ -127,14 +127,14 @@ fn a_stall_releases_no_stop_and_a_node_that_is_down_needs_no_quorum() {
     let cluster = with_one_partition_on_node_3();
     cluster.crash(3, CrashKind::Kill);
     for stalled in [2, 1] {
-        cluster.world.pause(cluster.node(stalled));
-        cluster.world.run_for(8 * SECOND);
+        cluster.sim.pause(cluster.node(stalled));
+        cluster.sim.run_for(8 * SECOND);
         expect(&cluster, 4, "allow-stop?node=2", 409, "node 3, which is down");
-        cluster.world.resume(cluster.node(stalled));
-        cluster.world.run_for(8 * SECOND);
+        cluster.sim.resume(cluster.node(stalled));
+        cluster.sim.run_for(8 * SECOND);
     }
     [1, 2].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     expect(&cluster, 4, "allow-stop?node=3", 200, "node 3 is down");
     expect(&cluster, 4, "allow-stop?node=5", 409, "no controller");
 }
@@ -144,7 +144,7 @@ fn a_leader_may_not_stop_while_its_followers_do_not_reach_each_other() {
     let cluster = with_one_partition_on_node_3();
     cluster.block(2, 3);
     cluster.block(3, 2);
-    cluster.world.run_for(15 * SECOND);
+    cluster.sim.run_for(15 * SECOND);
     expect(&cluster, 1, "allow-stop?node=1", 409, "nodes 2 and 3 to reach each other");
     expect(&cluster, 1, "allow-stop?node=2", 200, "600000");
 }
@@ -153,10 +153,10 @@ fn a_leader_may_not_stop_while_its_followers_do_not_reach_each_other() {
 fn a_move_keeps_the_voter_that_a_grant_makes_necessary() {
     let cluster = with_one_partition_on_node_3();
     cluster.crash(3, CrashKind::Kill);
-    cluster.world.run_for(8 * SECOND);
+    cluster.sim.run_for(8 * SECOND);
     expect(&cluster, 1, "allow-stop?node=4", 200, "600000");
     cluster.ask(async |client| client.assign(1, "spread", 0, &[1, 4, 3]).await);
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     cluster.stop(4);
     cluster.ask(async |client| assert_eq!(client.produce_bytes(1, 0, 10).await, 0));
     cluster.revive(4);
@@ -189,7 +189,7 @@ fn a_disk_that_hangs_unnoticed_is_found_by_the_grant_which_is_then_withdrawn() {
     });
     let expected = format!("wait for node {hanging}");
     assert!(responses.iter().all(|response| response.contains(&expected)), "{responses:?}");
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     expect(&cluster, controller, "allow-stop", 409, "which has a disk that hangs");
     expect(&cluster, controller, &format!("allow-stop?node={hanging}"), 200, "600000");
 }
@@ -200,7 +200,7 @@ fn a_full_disk_holds_up_a_stop_only_while_the_others_take_writes() {
     let fill = |node| {
         let space = cluster.disk(node).space();
         cluster.disk(node).set_capacity(space.total_bytes - space.available_bytes + (300 << 10));
-        cluster.world.run_for(5 * SECOND);
+        cluster.sim.run_for(5 * SECOND);
     };
     fill(3);
     expect(&cluster, 1, "allow-stop", 409, "node 3, which has a full disk");
@@ -217,7 +217,7 @@ fn a_rack_may_stop_unless_it_has_the_majority_of_a_partition() {
     expect(&cluster, 3, "resume?rack=1", 200, "[1,4]");
     expect(&cluster, 3, "allow-stop?rack=7", 400, "no rack 7");
     cluster.ask(async |client| client.assign(3, "spread", 0, &[2, 5, 3]).await);
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     expect(&cluster, 3, "allow-stop?rack=2", 409, "one at a time");
 }
 
@@ -244,7 +244,7 @@ fn a_node_with_a_new_address_leads_when_cached_names_have_expired() {
     expect(&cluster, 3, "allow-stop", 200, "");
     cluster.stop(3);
     let moved = cluster.start_clone(3, options(3, 3), "/unused");
-    cluster.world.set_name("broker3", Some(moved));
+    cluster.sim.set_name("broker3", Some(moved));
     assert_eq!(led_by(&cluster, 3, 20), 0);
     expect(&cluster, 1, "allow-stop", 409, "node 3 has a new address");
     // This node has not seen the change itself.
@@ -258,9 +258,9 @@ fn a_node_with_a_new_address_leads_when_cached_names_have_expired() {
 #[test]
 fn an_idle_node_notices_a_hanging_disk() {
     let cluster = cluster(1, 3);
-    cluster.world.run_for(200 * SECOND);
+    cluster.sim.run_for(200 * SECOND);
     cluster.disk(2).set_state(DiskState::WritesHang);
-    cluster.world.run_for(21 * SECOND);
+    cluster.sim.run_for(21 * SECOND);
     let health = cluster.ask(async |client| client.request(2, "GET", "/health").await);
     assert!(health.contains("disk_slow"), "{health}");
 }

@@ -84,7 +84,7 @@ impl Application {
     pub fn finish(&self, stage: &Stage) -> Result<usize, String> {
         self.0.borrow_mut().is_settling = true;
         let is_settled =
-            stage.cluster.world.run_until(|_| self.0.borrow().is_settled(), SETTLE_LIMIT);
+            stage.cluster.sim.run_until(|_| self.0.borrow().is_settled(), SETTLE_LIMIT);
         let mut group = self.0.borrow_mut();
         group.has_ended = true;
         let owned = Vec::from_iter(group.members.iter().map(|it| (it.epoch, &it.tasks)));

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
-use rt::sim::{assert_revealed, CrashKind, Disk, DiskFaults, World};
+use rt::sim::{assert_revealed, CrashKind, Disk, DiskFaults, Simulation};
 use rt::Mutation;
 
 use crate::cluster::client::ClusterClient;
@@ -28,7 +28,7 @@ type Scenario = fn(u64, Option<Mutation>);
 fn founded(seed: u64, mutation: Option<Mutation>) -> Cluster {
     let cluster = Cluster::new(seed, 3);
     if let Some(mutation) = mutation {
-        cluster.world.mutate(mutation);
+        cluster.sim.mutate(mutation);
     }
     cluster.await_starts(1);
     cluster.client(|client| async move {
@@ -61,7 +61,7 @@ fn retried_at_an_old_leader(seed: u64, mutation: Option<Mutation>) {
             assert_eq!(client.produce(next, "spread", 0, "somebody else's").await.0, 0);
         }
     });
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     cluster.client(|client| async move {
         while client.leaders(2, "spread").await != [1] {
             client.shard.sleep(PAUSE).await;
@@ -86,12 +86,12 @@ fn written_after_a_death(seed: u64, mutation: Option<Mutation>) {
         assert_eq!(client.produce(1, "spread", 0, "the first record").await, (0, 0));
     });
     // The others have got the record and are writing it. They can still say that they have it.
-    cluster.world.run_for(Duration::from_millis(20));
+    cluster.sim.run_for(Duration::from_millis(20));
     assert!(!is_acknowledged.get(), "a majority has the record already");
     [2, 3].into_iter().for_each(|node| cluster.block(1, node));
-    assert!(cluster.world.run_until(|_| is_acknowledged.get(), LIMIT), "nobody has the record");
+    assert!(cluster.sim.run_until(|_| is_acknowledged.get(), LIMIT), "nobody has the record");
     cluster.crash(1, CrashKind::Kill);
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     cluster.client(|client| async move {
         for node in [2, 3].into_iter().cycle() {
             let (code, offset) = client.produce(node, "spread", 0, "the second record").await;
@@ -128,15 +128,15 @@ fn power_lost_when_a_place_changes(seed: u64, mutation: Option<Mutation>) {
     // So the batch is in its place long before the log has stored anything.
     let slow_by_ns = Duration::from_millis(20).as_nanos() as u64;
     cluster.disk(1).set_faults(DiskFaults { slow_by_ns, ..DiskFaults::default() });
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     let seen = Cell::new(0);
-    let is_replaced = |_: &World| {
+    let is_replaced = |_: &Simulation| {
         let disk = cluster.disk(1);
         let is_same = seen.replace(disk.operations()) == disk.operations();
         !is_same && has_in_segment(&disk, "new new ")
     };
     // If it is not there by then, it waits in the log until it is written with others.
-    cluster.world.run_until(is_replaced, Duration::from_secs(2));
+    cluster.sim.run_until(is_replaced, Duration::from_secs(2));
     cluster.crash(1, CrashKind::PowerCut);
     cluster.disk(1).set_faults(DiskFaults::default());
     cluster.revive(1);

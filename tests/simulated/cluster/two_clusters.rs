@@ -70,7 +70,7 @@ fn each_session_keeps_its_credentials_and_follows_its_leaders() {
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 6], secured);
     cluster.await_starts(1);
     let (stop, pause) =
-        (Rc::new(Cell::new(false)), || cluster.world.run_until(|_| false, Duration::from_secs(3)));
+        (Rc::new(Cell::new(false)), || cluster.sim.run_until(|_| false, Duration::from_secs(3)));
     pause();
     let stopped = stop.clone();
     let done = cluster.begin_client(move |client| async move {
@@ -97,5 +97,5 @@ fn each_session_keeps_its_credentials_and_follows_its_leaders() {
         [node, node + 3].into_iter().for_each(|node| cluster.revive(node));
     }
     stop.set(true);
-    assert!(cluster.world.run_until(|_| done.get(), LIMIT));
+    assert!(cluster.sim.run_until(|_| done.get(), LIMIT));
 }

@@ -92,7 +92,7 @@ fn run(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let cluster = Cluster::tuned(seed, &vec![Duration::ZERO; nodes], |options| {
         options.acknowledge = Acknowledge::Relaxed;
     });
-    mutation.inspect(|it| cluster.world.mutate(*it));
+    mutation.inspect(|it| cluster.sim.mutate(*it));
     let stage = Stage::on(cluster, nodes, replicas);
     for _ in 0..stage.below(4, 8) {
         slow_down_disks(&stage.cluster, nodes);
@@ -103,7 +103,7 @@ fn run(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
                 stage.heal();
                 stage.cluster.stop(stage.any_node());
             }
-            2 => stage.cluster.world.pause(stage.cluster.node(stage.any_node())),
+            2 => stage.cluster.sim.pause(stage.cluster.node(stage.any_node())),
             3 => stage.cluster.isolate(stage.any_node()),
             4 => stage.cut_links(),
             5 => stage.flap()?,

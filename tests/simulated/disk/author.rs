@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use requests::TOPIC_RESOURCE;
-use rt::sim::{NodeId, World, WorldOptions};
+use rt::sim::{NodeId, SimOptions, Simulation};
 use rt::{Shard, ShardId};
 use shards::config::{FlushMode, Options, Settings};
 use shards::metadata;
@@ -102,22 +102,22 @@ pub async fn broker_for(shard: Shard, refusal: Refusal, errand: Errand) {
     }
 }
 
-pub fn options() -> WorldOptions {
+pub fn options() -> SimOptions {
     // One poll at a time: every boundary of the disk is seen.
-    WorldOptions { disk_bytes: 1 << 30, tasks_per_turn_max: 1, ..WorldOptions::default() }
+    SimOptions { disk_bytes: 1 << 30, tasks_per_turn_max: 1, ..SimOptions::default() }
 }
 
-/// A world with a broker and the clients of a run; `Known::ended` reaches [`CLIENTS`] at its end,
+/// A simulation with a broker and the clients of a run; `Known::ended` reaches [`CLIENTS`] at its end,
 /// and one more for each partition when those are through that `Known::more` lets go.
-pub fn world(seed: u64, size: Size) -> (World, NodeId, Shared) {
-    let world = World::new(seed, options());
+pub fn simulation(seed: u64, size: Size) -> (Simulation, NodeId, Shared) {
+    let sim = Simulation::new(seed, options());
     let refusal = Refusal::default();
-    let node = world.add_node("broker", SHARDS, move |shard| broker(shard, refusal.clone()));
-    let address = SocketAddr::new(world.address(node), PORT);
+    let node = sim.add_node("broker", SHARDS, move |shard| broker(shard, refusal.clone()));
+    let address = SocketAddr::new(sim.address(node), PORT);
     let known = Shared::default();
     let shared = known.clone();
-    world.add_node("clients", 1, move |shard| clients(shard, address, size, shared.clone()));
-    (world, node, known)
+    sim.add_node("clients", 1, move |shard| clients(shard, address, size, shared.clone()));
+    (sim, node, known)
 }
 
 pub const CLIENTS: usize = PARTITIONS + 3;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use rt::sim::{CrashKind, DiskImage, NodeId, World};
+use rt::sim::{CrashKind, DiskImage, NodeId, Simulation};
 use shards::log::BatchHead;
 
 use crate::disk::author::{self, Size, CLIENTS};
@@ -202,8 +202,8 @@ fn spots(files: &BTreeMap<String, Vec<u8>>, before: &BTreeMap<String, Vec<u8>>) 
     spots
 }
 
-pub fn contents(world: &World, node: NodeId) -> BTreeMap<String, Vec<u8>> {
-    let disk = world.disk(node);
+pub fn contents(sim: &Simulation, node: NodeId) -> BTreeMap<String, Vec<u8>> {
+    let disk = sim.disk(node);
     let files = disk.files().into_iter();
     let read = |path: std::path::PathBuf| {
         let bytes = disk.read_file(&path)?;
@@ -223,30 +223,26 @@ impl Ground {
     }
 
     fn grown(seed: u64, size: Size, staged: bool) -> Ground {
-        let (world, node, known) = author::world(seed, size);
+        let (sim, node, known) = author::simulation(seed, size);
         let half =
             |known: &Known| known.partitions.iter().all(|p| p.acknowledged > size.records / 2);
         let limit = std::time::Duration::from_secs(600);
-        assert!(world.run_until(|_| half(&known.borrow()), limit), "{:?}", known.borrow());
-        let older = contents(&world, node);
-        assert!(
-            world.run_until(|_| known.borrow().ended == CLIENTS, limit),
-            "{:?}",
-            known.borrow()
-        );
+        assert!(sim.run_until(|_| half(&known.borrow()), limit), "{:?}", known.borrow());
+        let older = contents(&sim, node);
+        assert!(sim.run_until(|_| known.borrow().ended == CLIENTS, limit), "{:?}", known.borrow());
         // A round of flushes, batches that no other one comes to, and the frames that confirm.
-        world.run_for(std::time::Duration::from_secs(7));
-        let flushed = contents(&world, node);
+        sim.run_for(std::time::Duration::from_secs(7));
+        let flushed = contents(&sim, node);
         if staged {
             known.borrow_mut().more = true;
             let ended = |known: &Known| known.ended == CLIENTS + PARTITIONS;
-            assert!(world.run_until(|_| ended(&known.borrow()), limit), "{:?}", known.borrow());
+            assert!(sim.run_until(|_| ended(&known.borrow()), limit), "{:?}", known.borrow());
         }
         // Within a second the logs say elsewhere how far they reach.
-        world.run_for(std::time::Duration::from_secs(2));
+        sim.run_for(std::time::Duration::from_secs(2));
         let known = known.borrow().clone();
         assert_eq!(known.failed, None);
-        let (image, files) = (world.disk(node).after(CrashKind::Kill, 0), contents(&world, node));
+        let (image, files) = (sim.disk(node).after(CrashKind::Kill, 0), contents(&sim, node));
         let spots = spots(&files, &flushed);
         Ground { image, known, files, older, spots }
     }
@@ -395,9 +391,9 @@ impl Ground {
 
     /// The disk with that damage.
     pub fn damaged(&self, path: &str, damage: &Damage) -> DiskImage {
-        let world = World::new(0, author::options());
-        let node = world.add_node("disk", 1, |_| std::future::pending::<()>());
-        let disk = world.disk(node);
+        let sim = Simulation::new(0, author::options());
+        let node = sim.add_node("disk", 1, |_| std::future::pending::<()>());
+        let disk = sim.disk(node);
         disk.replace(&self.image);
         let done = match damage {
             Damage::Flip { position, mask } => disk.flip_bits(path, *position, *mask),
@@ -448,7 +444,7 @@ impl Ground {
     }
 }
 
-/// A small generator of the test's own, so that its choices do not shift the worlds'.
+/// A small generator of the test's own, so that its choices do not shift the simulations'.
 fn fastrand(seed: u64) -> impl FnMut(u64) -> u64 {
     let mut state = seed;
     move |below| {

@@ -32,7 +32,7 @@ fn owner_of(broker: &Broker, topic: &str) -> Option<Owner> {
 #[test]
 fn an_unknown_control_entry_costs_its_partition() {
     let ground = Ground::new();
-    let disk = ground.world.disk(ground.node);
+    let disk = ground.sim.disk(ground.node);
     let path = ground.segment(1).expect("it was flushed");
     ground.ask(|broker| async move {
         let propose = |broker: Broker| async move {
@@ -41,11 +41,11 @@ fn an_unknown_control_entry_costs_its_partition() {
         };
         broker.call_all(propose).await;
     });
-    ground.world.run_for(Duration::from_secs(1));
+    ground.sim.run_for(Duration::from_secs(1));
     let left = disk.read_file(&path);
     for _ in 0..3 {
         ground.is_offline();
-        ground.world.run_for(Duration::from_secs(12));
+        ground.sim.run_for(Duration::from_secs(12));
         assert!(disk.read_file(&path) == left, "its file has changed");
         ground.restart();
     }
@@ -64,11 +64,11 @@ fn an_unknown_metadata_command_refuses_the_start() {
     // Killed when the entry is written and nobody has applied it: the second boundary or the next.
     for boundary in 1..6 {
         ground.ask(|broker| async move { propose_unknown(&broker, META_GROUP, METADATA_COMMAND) });
-        let next = ground.world.disk(ground.node).operations() + boundary;
-        ground.world.crash_at_disk_operation(ground.node, next, CrashKind::Kill);
-        assert!(ground.world.run_until(|world| !world.is_running(ground.node), LIMIT));
-        ground.world.restart(ground.node);
-        if ground.world.run_until(|_| refusal().is_some(), Duration::from_secs(5)) {
+        let next = ground.sim.disk(ground.node).operations() + boundary;
+        ground.sim.crash_at_disk_operation(ground.node, next, CrashKind::Kill);
+        assert!(ground.sim.run_until(|sim| !sim.is_running(ground.node), LIMIT));
+        ground.sim.restart(ground.node);
+        if ground.sim.run_until(|_| refusal().is_some(), Duration::from_secs(5)) {
             break;
         }
     }
@@ -84,7 +84,7 @@ fn a_record_that_rots_in_the_log_costs_its_partition() {
         assert_eq!(client.create_partitions(TOPICS[0], 3).await?, 0);
         Ok(())
     });
-    let disk = ground.world.disk(ground.node);
+    let disk = ground.sim.disk(ground.node);
     let last = format!("{} 1 ", RECORDS - 1);
     let mut hits = 0;
     for path in disk.files() {
@@ -112,7 +112,7 @@ fn a_record_that_rots_in_the_log_costs_its_partition() {
         panic!("nobody finds out");
     });
     let kept = |path: &std::path::PathBuf| path.extension().is_some_and(|end| end == "damaged");
-    assert!(ground.world.run_until(|_| disk.files().iter().any(kept), LIMIT), "it is put aside");
+    assert!(ground.sim.run_until(|_| disk.files().iter().any(kept), LIMIT), "it is put aside");
 }
 
 #[test]

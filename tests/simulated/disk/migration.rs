@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use net::batch::Batches;
 use net::client::Client;
-use rt::sim::{CrashKind, DiskFaults, DiskImage, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, DiskFaults, DiskImage, NodeId, SimOptions, Simulation};
 use rt::{Shard, ShardId};
 use shards::config::Options;
 
@@ -34,7 +34,7 @@ struct OldDirectory {
 
 /// A node on a disk. Each of its lives ends with the batches that it lacks, or with the error of its start.
 struct Run {
-    world: World,
+    sim: Simulation,
     node: NodeId,
     outcome: Rc<RefCell<Option<Result<usize, bootstrap::StartError>>>>,
 }
@@ -57,8 +57,8 @@ impl OldDirectory {
                 files.insert(inside, std::fs::read(path).unwrap());
             }
         }
-        let world = World::new(0, WorldOptions::default());
-        let node = world.add_node("old", 1, move |shard: Shard| {
+        let sim = Simulation::new(0, SimOptions::default());
+        let node = sim.add_node("old", 1, move |shard: Shard| {
             let directories = directories.clone();
             async move {
                 for directory in directories {
@@ -66,8 +66,8 @@ impl OldDirectory {
                 }
             }
         });
-        world.run_for(LIMIT);
-        files.iter().for_each(|(path, bytes)| assert!(world.disk(node).write_file(path, bytes)));
+        sim.run_for(LIMIT);
+        files.iter().for_each(|(path, bytes)| assert!(sim.disk(node).write_file(path, bytes)));
         let served = std::fs::read_to_string(release.join(format!("{name}.txt"))).unwrap();
         let batch = |line: &str| {
             let ["batch", topic, partition, offset, crc] = line.split(' ').collect::<Vec<_>>()[..]
@@ -85,19 +85,19 @@ impl OldDirectory {
         assert!(batches.len() > 300);
         OldDirectory {
             files,
-            image: world.disk(node).after(CrashKind::PowerCut, 0),
+            image: sim.disk(node).after(CrashKind::PowerCut, 0),
             batches: batches.into(),
         }
     }
 
     fn run(&self, image: &DiskImage, seed: u64, shards: u16) -> Run {
-        let world =
-            World::new(seed, WorldOptions { net_fragment: false, ..WorldOptions::default() });
+        let sim =
+            Simulation::new(seed, SimOptions { net_fragment: false, ..SimOptions::default() });
         let (outcome, batches) = (Rc::<RefCell<_>>::default(), self.batches.clone());
         let mut options = Options::new(shards::metadata::NodeId(1), "/data".into());
         (options.wal_budget_bytes, options.disk_reserve_bytes) = (32 << 20, 0);
         let (told, options) = (outcome.clone(), Arc::new(options));
-        let node = world.add_node("node", shards, move |shard: Shard| {
+        let node = sim.add_node("node", shards, move |shard: Shard| {
             let (told, options, batches) = (told.clone(), options.clone(), batches.clone());
             async move {
                 match bootstrap::start(&shard, &options, |_| {}).await {
@@ -111,14 +111,14 @@ impl OldDirectory {
                 std::future::pending().await
             }
         });
-        world.disk(node).replace(image);
-        Run { world, node, outcome }
+        sim.disk(node).replace(image);
+        Run { sim, node, outcome }
     }
 
     /// Whether the old release would open the directory. If so, it finds all of its files unchanged.
     fn is_still_old(&self, run: &Run) -> bool {
         let is_same = |path: &Path| {
-            run.world.disk(run.node).read_file(path).as_ref() == Some(&self.files[path])
+            run.sim.disk(run.node).read_file(path).as_ref() == Some(&self.files[path])
         };
         let is_old = is_same(Path::new(LAYOUT));
         let changed = self.files.keys().find(|path| is_old && !is_same(path));
@@ -130,7 +130,7 @@ impl OldDirectory {
     fn assert_opens(&self, run: &Run, what: &str) {
         let outcome = run.end();
         assert!(matches!(outcome, Ok(0)), "{what}: {outcome:?}");
-        let files = run.world.disk(run.node).files();
+        let files = run.sim.disk(run.node).files();
         let is_kept =
             |path: &PathBuf| ["layout", "node", "wal-probe"].iter().any(|it| path.ends_with(it));
         let is_left = |path: &&PathBuf| {
@@ -142,12 +142,12 @@ impl OldDirectory {
     /// Some of the disk's operations until a migration has ended, in order.
     fn steps(&self) -> Vec<u64> {
         let run = self.run(&self.image, 1, 2);
-        let has = |path| run.world.disk(run.node).read_file(path).is_some();
-        assert!(run.world.run_until(|_| has("/data/wal/2/layout"), LIMIT));
-        let switched = run.world.disk(run.node).operations();
-        assert!(run.world.run_until(|_| !has("/data/migration"), LIMIT));
+        let has = |path| run.sim.disk(run.node).read_file(path).is_some();
+        assert!(run.sim.run_until(|_| has("/data/wal/2/layout"), LIMIT));
+        let switched = run.sim.disk(run.node).operations();
+        assert!(run.sim.run_until(|_| !has("/data/migration"), LIMIT));
         let (all, points) = (
-            run.world.disk(run.node).operations() + 4,
+            run.sim.disk(run.node).operations() + 4,
             number("CHRONIK_POINTS").unwrap_or(short_or_long(6, 40)) as u64,
         );
         // Every step of the switch, and a share of the others.
@@ -161,22 +161,19 @@ impl OldDirectory {
 
 impl Run {
     fn reach(&self, step: u64) {
-        let is_there = |world: &World| {
-            world.disk(self.node).operations() >= step || self.outcome.borrow().is_some()
+        let is_there = |sim: &Simulation| {
+            sim.disk(self.node).operations() >= step || self.outcome.borrow().is_some()
         };
-        assert!(self.world.run_until(is_there, LIMIT));
+        assert!(self.sim.run_until(is_there, LIMIT));
     }
 
     fn end(&self) -> Result<usize, bootstrap::StartError> {
-        assert!(
-            self.world.run_until(|_| self.outcome.borrow().is_some(), LIMIT),
-            "the start hangs"
-        );
+        assert!(self.sim.run_until(|_| self.outcome.borrow().is_some(), LIMIT), "the start hangs");
         self.outcome.take().unwrap()
     }
 
     fn image(&self, kind: CrashKind, seed: u64) -> DiskImage {
-        self.world.disk(self.node).after(kind, seed)
+        self.sim.disk(self.node).after(kind, seed)
     }
 }
 
@@ -243,7 +240,7 @@ fn an_error_of_the_disk_at_any_step_loses_nothing() {
         run.reach(step);
         let (fail_next_write, fail_next_sync) =
             if number % 2 == 0 { (Some(EIO), None) } else { (None, Some(EIO)) };
-        run.world.disk(run.node).set_faults(DiskFaults {
+        run.sim.disk(run.node).set_faults(DiskFaults {
             fail_next_write,
             fail_next_sync,
             ..DiskFaults::default()
@@ -264,7 +261,7 @@ fn a_full_disk_leaves_the_directory_to_the_old_release_and_little_space_is_enoug
     let mut is_migrated = Vec::new();
     for free_kib in [0, 4, 16, 40, 100, 2_000, 5_000, 9_000, 13_000, 17_000] {
         let run = old.run(&old.image, free_kib, 2);
-        let (disk, space) = (run.world.disk(run.node), run.world.disk(run.node).space());
+        let (disk, space) = (run.sim.disk(run.node), run.sim.disk(run.node).space());
         disk.set_capacity(space.total_bytes - space.available_bytes + (free_kib << 10));
         let outcome = run.end();
         assert!(
@@ -279,7 +276,7 @@ fn a_full_disk_leaves_the_directory_to_the_old_release_and_little_space_is_enoug
             );
         }
         let next = old.run(&run.image(CrashKind::PowerCut, free_kib), free_kib, 2);
-        next.world.disk(next.node).set_capacity(space.total_bytes);
+        next.sim.disk(next.node).set_capacity(space.total_bytes);
         old.assert_opens(&next, &format!("{free_kib} KiB free"));
     }
     assert_eq!((is_migrated.first(), is_migrated.last()), (Some(&false), Some(&true)));
@@ -302,7 +299,7 @@ fn a_damaged_or_mixed_directory_is_refused_and_stays_as_it_is() {
         .unwrap();
     for (path, position) in [(*with_frames, 4096 + 70), (*with_frames, 50), (snapshot, 100)] {
         let run = old.run(&old.image, 1, 2);
-        let disk = run.world.disk(run.node);
+        let disk = run.sim.disk(run.node);
         assert!(disk.flip_bits(path, position, 1));
         let said = run.end().unwrap_err().to_string();
         assert!(said.contains("is damaged") && said.contains("backup"), "{said}");
@@ -310,16 +307,15 @@ fn a_damaged_or_mixed_directory_is_refused_and_stays_as_it_is() {
     }
     // Somebody has put the old logs back beside the directories of the new release.
     let run = old.run(&old.image, 1, 2);
-    assert!(run.world.run_until(
-        |world| world.disk(run.node).read_file("/data/wal/2/0/reached").is_some(),
-        LIMIT
-    ));
+    assert!(run
+        .sim
+        .run_until(|sim| sim.disk(run.node).read_file("/data/wal/2/0/reached").is_some(), LIMIT));
     let mixed = old.run(&run.image(CrashKind::Kill, 1), 1, 2);
-    assert!(mixed.world.disk(mixed.node).remove_file("/data/migration"));
-    let before = mixed.world.disk(mixed.node).files();
+    assert!(mixed.sim.disk(mixed.node).remove_file("/data/migration"));
+    let before = mixed.sim.disk(mixed.node).files();
     let said = mixed.end().unwrap_err().to_string();
     assert!(said.contains("belongs to another release"), "{said}");
-    let after = mixed.world.disk(mixed.node).files();
+    let after = mixed.sim.disk(mixed.node).files();
     assert!(before
         .iter()
         .filter(|path| path.starts_with("/data/topics"))
@@ -333,16 +329,14 @@ fn segments_that_have_one_name_only_are_never_removed() {
     let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
     for (moment, is_switched) in [("/data/wal/2/0/reached", false), ("/data/wal/2/layout", true)] {
         let run = old.run(&old.image, 1, 2);
-        assert!(run
-            .world
-            .run_until(|world| world.disk(run.node).read_file(moment).is_some(), LIMIT));
+        assert!(run.sim.run_until(|sim| sim.disk(run.node).read_file(moment).is_some(), LIMIT));
         let torn = old.run(&run.image(CrashKind::Kill, 1), 1, 2);
-        let disk = torn.world.disk(torn.node);
+        let disk = torn.sim.disk(torn.node);
         let segments = disk.files().into_iter().filter(is_segment);
         let (gone, kept): (Vec<_>, Vec<_>) =
             segments.partition(|path| old.files.contains_key(path) != is_switched);
         assert!(!kept.is_empty() && gone.iter().all(|path| disk.remove_file(path)));
-        torn.world.run_for(std::time::Duration::from_secs(1));
+        torn.sim.run_for(std::time::Duration::from_secs(1));
         let after = disk.files();
         assert!(kept.iter().all(|path| after.contains(path)), "{moment}");
     }

@@ -144,18 +144,18 @@ fn a_power_cut_at_any_operation_loses_nothing_acknowledged() {
     let size = Size { records: 150, producers: 250, commits: 20, topics: 4, alterations: 20 };
     let limit = Duration::from_secs(600);
     let operations = {
-        let (world, node, known) = author::world(SEED, size);
-        assert!(world.run_until(|_| known.borrow().ended == CLIENTS, limit), "{known:?}");
-        world.disk(node).operations()
+        let (sim, node, known) = author::simulation(SEED, size);
+        assert!(sim.run_until(|_| known.borrow().ended == CLIENTS, limit), "{known:?}");
+        sim.disk(node).operations()
     };
     let mut pointers = 0;
     let points = number("CHRONIK_POINTS").unwrap_or(80) as u64;
-    let (world, node, known) = author::world(SEED, size);
+    let (sim, node, known) = author::simulation(SEED, size);
     for point in 0..points {
         let at = operations * point / points;
-        assert!(world.run_until(|world| world.disk(node).operations() >= at, limit));
-        pointers += usize::from(!pointers::live(&damage::contents(&world, node)).is_empty());
-        let image = world.disk(node).after(CrashKind::PowerCut, point);
+        assert!(sim.run_until(|sim| sim.disk(node).operations() >= at, limit));
+        pointers += usize::from(!pointers::live(&damage::contents(&sim, node)).is_empty());
+        let image = sim.disk(node).after(CrashKind::PowerCut, point);
         let plan =
             Plan { cut_at: (point % 3 == 1).then_some(1 + point % 40), cut_after: point % 3 == 2 };
         let outcome = reader::read(&image, &known.borrow(), point, plan);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use net::builder::BatchBuilder;
 use requests::{ALL_BROKERS, TOPIC_RESOURCE};
-use rt::sim::{CrashKind, NodeId, World};
+use rt::sim::{CrashKind, NodeId, Simulation};
 use shards::Broker;
 
 use crate::connection::{Broken, Connection};
@@ -22,7 +22,7 @@ pub const RECORDS: u32 = 40;
 pub const TOPICS: [&str; 2] = ["whole", "damaged"];
 
 pub struct Ground {
-    pub world: World,
+    pub sim: Simulation,
     pub node: NodeId,
     pub refusal: Refusal,
     errand: Errand,
@@ -31,13 +31,13 @@ pub struct Ground {
 impl Ground {
     /// Two topics with flushed segments, and records that stand in the log only.
     pub fn new() -> Ground {
-        let world = World::new(7, author::options());
+        let sim = Simulation::new(7, author::options());
         let (refusal, errand) = (Refusal::default(), Errand::default());
         let (said, asked) = (refusal.clone(), errand.clone());
-        let node = world.add_node("broker", SHARDS, move |shard| {
+        let node = sim.add_node("broker", SHARDS, move |shard| {
             author::broker_for(shard, said.clone(), asked.clone())
         });
-        let ground = Ground { world, node, refusal, errand };
+        let ground = Ground { sim, node, refusal, errand };
         ground.client(async |client| {
             for (number, topic) in TOPICS.into_iter().enumerate() {
                 assert_eq!(client.create_topic(topic, 1, &[]).await?, 0);
@@ -46,7 +46,7 @@ impl Ground {
             Ok(())
         });
         // A round of flushes, and one more record that it does not see.
-        ground.world.run_for(Duration::from_secs(7));
+        ground.sim.run_for(Duration::from_secs(7));
         ground.client(async |client| {
             for number in 0..TOPICS.len() {
                 produce(client, (number, 0), RECORDS - 1..RECORDS).await?;
@@ -59,7 +59,7 @@ impl Ground {
     /// Has the broker do something.
     pub fn ask<F: Future<Output = ()> + 'static>(&self, errand: impl Fn(Broker) -> F + 'static) {
         *self.errand.borrow_mut() = Some(Box::new(move |broker| Box::pin(errand(broker))));
-        let done = self.world.run_until(|_| self.errand.borrow().is_none(), LIMIT);
+        let done = self.sim.run_until(|_| self.errand.borrow().is_none(), LIMIT);
         assert!(done, "the broker does not come to an end");
     }
 
@@ -68,21 +68,21 @@ impl Ground {
         &self,
         body: impl AsyncFnOnce(&mut Connection) -> Result<T, Broken> + 'static,
     ) -> T {
-        let address = SocketAddr::new(self.world.address(self.node), PORT);
+        let address = SocketAddr::new(self.sim.address(self.node), PORT);
         let task = async move |shard| {
             body(&mut wire::connect(&shard, address).await).await.expect("the broker answers")
         };
-        Job::start(&self.world, "client", task).finish(&self.world, LIMIT)
+        Job::start(&self.sim, "client", task).finish(&self.sim, LIMIT)
     }
 
     pub fn restart(&self) {
-        self.world.crash(self.node, CrashKind::Kill);
-        self.world.restart(self.node);
+        self.sim.crash(self.node, CrashKind::Kill);
+        self.sim.restart(self.node);
     }
 
     /// The directories' files of one topic, told by what its records say.
     pub fn segment(&self, number: usize) -> Option<String> {
-        let disk = self.world.disk(self.node);
+        let disk = self.sim.disk(self.node);
         let first = format!("0 {number} ");
         let of_topic = |path: &String| {
             let bytes = disk.read_file(path).unwrap_or_default();
@@ -125,13 +125,13 @@ pub async fn produce(
 #[test]
 fn an_offline_partition_is_left_as_it_is() {
     let ground = Ground::new();
-    let disk = ground.world.disk(ground.node);
-    ground.world.crash(ground.node, CrashKind::Kill);
+    let disk = ground.sim.disk(ground.node);
+    ground.sim.crash(ground.node, CrashKind::Kill);
     let path = ground.segment(1).expect("it was flushed");
     let whole = disk.read_file(&path).expect("it is there");
     assert!(disk.truncate_file(&path, whole.len() as u64 / 2));
     let damaged = disk.read_file(&path);
-    ground.world.restart(ground.node);
+    ground.sim.restart(ground.node);
     // At first the metadata's checkpoint does not know the topic.
     for _ in 0..2 {
         ground.is_offline();
@@ -148,7 +148,7 @@ fn an_offline_partition_is_left_as_it_is() {
         });
         ground.is_offline();
         // Some rounds of flushes.
-        ground.world.run_for(Duration::from_secs(12));
+        ground.sim.run_for(Duration::from_secs(12));
         assert!(disk.read_file(&path) == damaged, "its file has changed");
         ground.restart();
     }
@@ -163,12 +163,12 @@ fn an_offline_partition_is_left_as_it_is() {
     ground.is_offline();
     ground.restart();
     ground.is_offline();
-    ground.world.run_for(Duration::from_secs(12));
+    ground.sim.run_for(Duration::from_secs(12));
     assert!(disk.read_file(&path) == damaged, "its file has changed");
     // With its file it is whole again, so the log has not lost its part either.
-    ground.world.crash(ground.node, CrashKind::Kill);
+    ground.sim.crash(ground.node, CrashKind::Kill);
     assert!(disk.write_file(&path, &whole));
-    ground.world.restart(ground.node);
+    ground.sim.restart(ground.node);
     ground.client(async |client| {
         let mut at = 0;
         while at < i64::from(RECORDS) {
@@ -187,17 +187,17 @@ fn an_offline_partition_is_left_as_it_is() {
 #[test]
 fn the_deletion_of_its_topic_ends_an_offline_partition() {
     let ground = Ground::new();
-    let disk = ground.world.disk(ground.node);
-    ground.world.crash(ground.node, CrashKind::Kill);
+    let disk = ground.sim.disk(ground.node);
+    ground.sim.crash(ground.node, CrashKind::Kill);
     let path = ground.segment(1).expect("it was flushed");
     assert!(disk.truncate_file(&path, 4096));
-    ground.world.restart(ground.node);
+    ground.sim.restart(ground.node);
     ground.is_offline();
     ground.client(async |client| {
         assert_eq!(client.delete_topic(TOPICS[1]).await?, 0);
         Ok(())
     });
-    ground.world.run_for(Duration::from_secs(1));
+    ground.sim.run_for(Duration::from_secs(1));
     assert!(disk.read_file(&path).is_none(), "its space is free at once");
     for _ in 0..2 {
         ground.restart();

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use net::batch::Batch;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
-use rt::sim::{CrashKind, DiskImage, NodeId, World};
+use rt::sim::{CrashKind, DiskImage, NodeId, Simulation};
 use rt::Shard;
 
 use crate::connection::{Broken, Connection};
@@ -86,7 +86,7 @@ pub struct Plan {
 pub fn read(image: &DiskImage, known: &Known, seed: u64, plan: Plan) -> Outcome {
     let lines = said::Lines::default();
     let outcome = said::heard(&lines, || {
-        catch_unwind(AssertUnwindSafe(|| read_in_world(image, known, seed, plan)))
+        catch_unwind(AssertUnwindSafe(|| read_in_simulation(image, known, seed, plan)))
     });
     match outcome {
         Ok(Outcome::Serves { fates, .. }) => Outcome::Serves { fates, said: lines.take() },
@@ -99,43 +99,43 @@ pub fn read(image: &DiskImage, known: &Known, seed: u64, plan: Plan) -> Outcome 
     }
 }
 
-fn read_in_world(image: &DiskImage, known: &Known, seed: u64, plan: Plan) -> Outcome {
-    let world = World::new(seed, author::options());
+fn read_in_simulation(image: &DiskImage, known: &Known, seed: u64, plan: Plan) -> Outcome {
+    let sim = Simulation::new(seed, author::options());
     let refusal = Refusal::default();
     let inside = refusal.clone();
-    let node = world.add_node("broker", SHARDS, move |shard| author::broker(shard, inside.clone()));
-    world.disk(node).replace(image);
+    let node = sim.add_node("broker", SHARDS, move |shard| author::broker(shard, inside.clone()));
+    sim.disk(node).replace(image);
     if let Some(operation) = plan.cut_at {
-        world.crash_at_disk_operation(node, operation, CrashKind::PowerCut);
-        world.run_until(|world| !world.is_running(node), RECOVERY);
-        if refusal.borrow().is_none() && world.is_running(node) {
+        sim.crash_at_disk_operation(node, operation, CrashKind::PowerCut);
+        sim.run_until(|sim| !sim.is_running(node), RECOVERY);
+        if refusal.borrow().is_none() && sim.is_running(node) {
             // It was up before it came to that operation.
-            world.crash_at_disk_operation(node, u64::MAX, CrashKind::PowerCut);
-            world.crash(node, CrashKind::PowerCut);
+            sim.crash_at_disk_operation(node, u64::MAX, CrashKind::PowerCut);
+            sim.crash(node, CrashKind::PowerCut);
         }
         if refusal.borrow().is_none() {
-            world.restart(node);
+            sim.restart(node);
         }
     }
-    let first = ask(&world, node, known, &refusal);
+    let first = ask(&sim, node, known, &refusal);
     if !plan.cut_after || !matches!(&first, Outcome::Serves { .. }) {
         return first;
     }
-    world.crash(node, CrashKind::PowerCut);
-    world.restart(node);
-    let second = ask(&world, node, known, &refusal);
+    sim.crash(node, CrashKind::PowerCut);
+    sim.restart(node);
+    let second = ask(&sim, node, known, &refusal);
     match first.wrong() {
         Some(_) => first,
         None => second,
     }
 }
 
-fn ask(world: &World, node: NodeId, known: &Known, refusal: &Refusal) -> Outcome {
+fn ask(sim: &Simulation, node: NodeId, known: &Known, refusal: &Refusal) -> Outcome {
     let known = known.clone();
-    let address = SocketAddr::new(world.address(node), PORT);
-    let job = Job::start(world, "reader", async move |shard| reader(shard, address, known).await);
-    let over = |_: &World| job.is_done() || refusal.borrow().is_some();
-    let in_time = world.run_until(over, LIMIT);
+    let address = SocketAddr::new(sim.address(node), PORT);
+    let job = Job::start(sim, "reader", async move |shard| reader(shard, address, known).await);
+    let over = |_: &Simulation| job.is_done() || refusal.borrow().is_some();
+    let in_time = sim.run_until(over, LIMIT);
     if let Some(refusal) = refusal.borrow_mut().take() {
         return Outcome::NotStarted(refusal);
     }

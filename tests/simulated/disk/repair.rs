@@ -14,7 +14,7 @@ use net::batch::Batch;
 use net::builder::BatchBuilder;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
-use rt::sim::{CrashKind, DiskImage, World};
+use rt::sim::{CrashKind, DiskImage, Simulation};
 use rt::Shard;
 use shards::metadata::NodeId;
 use shards::repair::{DamagedPartition, Remedy, Site};
@@ -83,22 +83,22 @@ async fn attempt(shard: &Shard) -> Outcome {
 /// Repairs a disk; what was said, and the disk after it. With `cut`, power is lost at that operation,
 /// and what was said is `None` if the repair had not come to its end.
 fn repair(image: &DiskImage, seed: u64, cut: Option<u64>) -> (Option<Outcome>, DiskImage, u64) {
-    let world = World::new(seed, author::options());
-    let job = Job::start(&world, "repair", async |shard| {
+    let sim = Simulation::new(seed, author::options());
+    let job = Job::start(&sim, "repair", async |shard| {
         let outcome = attempt(&shard).await;
         shard.stop_node();
         outcome
     });
     let node = job.node;
-    world.disk(node).replace(image);
-    let before = world.disk(node).operations();
+    sim.disk(node).replace(image);
+    let before = sim.disk(node).operations();
     if let Some(operation) = cut {
-        world.crash_at_disk_operation(node, before + operation, CrashKind::PowerCut);
+        sim.crash_at_disk_operation(node, before + operation, CrashKind::PowerCut);
     }
-    let ended = world.run_until(|world| !world.is_running(node), LIMIT);
+    let ended = sim.run_until(|sim| !sim.is_running(node), LIMIT);
     assert!(ended, "the repair does not come to an end");
-    let operations = world.disk(node).operations() - before;
-    let left = world.disk(node).after(CrashKind::Kill, seed);
+    let operations = sim.disk(node).operations() - before;
+    let left = sim.disk(node).after(CrashKind::Kill, seed);
     (job.take(), left, operations)
 }
 
@@ -113,14 +113,14 @@ struct Served {
 
 /// Starts a broker and reads all partitions; writes to them, too.
 fn serve(image: &DiskImage, known: &Known, seed: u64) -> Result<Served, String> {
-    let world = World::new(seed, author::options());
+    let sim = Simulation::new(seed, author::options());
     let refusal = Refusal::default();
     let inside = refusal.clone();
-    let node = world.add_node("broker", SHARDS, move |shard| author::broker(shard, inside.clone()));
-    world.disk(node).replace(image);
-    let address = SocketAddr::new(world.address(node), PORT);
+    let node = sim.add_node("broker", SHARDS, move |shard| author::broker(shard, inside.clone()));
+    sim.disk(node).replace(image);
+    let address = SocketAddr::new(sim.address(node), PORT);
     let known = known.clone();
-    let job = Job::start(&world, "reader", async move |shard| {
+    let job = Job::start(&sim, "reader", async move |shard| {
         let mut client = wire::connect(&shard, address).await;
         let mut all = Served::default();
         for partition in 0..PARTITIONS {
@@ -130,8 +130,8 @@ fn serve(image: &DiskImage, known: &Known, seed: u64) -> Result<Served, String> 
         all.committed = commit(&mut client).await.ok();
         all
     });
-    let over = |_: &World| job.is_done() || refusal.borrow().is_some();
-    assert!(world.run_until(over, LIMIT), "the broker neither serves nor refuses to start");
+    let over = |_: &Simulation| job.is_done() || refusal.borrow().is_some();
+    assert!(sim.run_until(over, LIMIT), "the broker neither serves nor refuses to start");
     let refused = refusal.borrow_mut().take();
     refused.map_or(Ok(job.take().unwrap_or_default()), Err)
 }
@@ -364,9 +364,9 @@ fn committed_entries_may_be_lost_behind_a_checkpoint() {
         }
         Ok(())
     });
-    ground.world.run_for(Duration::from_secs(7));
-    let disk = ground.world.disk(ground.node);
-    ground.world.crash(ground.node, CrashKind::Kill);
+    ground.sim.run_for(Duration::from_secs(7));
+    let disk = ground.sim.disk(ground.node);
+    ground.sim.crash(ground.node, CrashKind::Kill);
     for number in 20..30 {
         let text = format!("short {number:02}");
         for path in disk.files().iter().filter(|path| path.to_string_lossy().contains("wal")) {
@@ -382,7 +382,7 @@ fn committed_entries_may_be_lost_behind_a_checkpoint() {
     assert_eq!(told.len(), 1, "{told:?}");
     assert_eq!((told[0].topic.as_str(), &told[0].hopeless), (offline::TOPICS[1], &None));
     disk.replace(&left);
-    ground.world.restart(ground.node);
+    ground.sim.restart(ground.node);
     ground.client(async |client| {
         let (code, end) = client.list_offset(offline::TOPICS[1], 0, -1).await?;
         assert_eq!(code, 0, "it is served");
@@ -397,12 +397,12 @@ fn committed_entries_may_be_lost_behind_a_checkpoint() {
 fn metadata_in_doubt_is_kept() {
     let ground = offline::Ground::new();
     // Files that are used again still have their old frames.
-    let disk = ground.world.disk(ground.node);
+    let disk = ground.sim.disk(ground.node);
     let before = Vec::from_iter(disk.files().into_iter().map(|it| (disk.read_file(&it), it)));
     let given = ground.client(async |client| client.init_producer().await);
     // The file `reached` names the last frames by then.
-    ground.world.run_for(Duration::from_secs(2));
-    ground.world.crash(ground.node, CrashKind::Kill);
+    ground.sim.run_for(Duration::from_secs(2));
+    ground.sim.crash(ground.node, CrashKind::Kill);
     let logs = disk.files().into_iter().map(|path| path.to_string_lossy().into_owned());
     let logs = logs.filter(|path| path.contains("/wal/1/0/") && path.ends_with(".wal"));
     let written = |path: &String| {
@@ -414,9 +414,9 @@ fn metadata_in_doubt_is_kept() {
     let (path, last) = logs.filter_map(|path| written(&path)).max().expect("a log with frames");
     // Several frames, so that no later one tells what was in them.
     assert!(disk.overwrite(&path, last - 4096, &[0; 2 * 4096]));
-    ground.world.restart(ground.node);
-    let refused = |_: &World| ground.refusal.borrow().is_some();
-    assert!(ground.world.run_until(refused, LIMIT), "it starts without its metadata");
+    ground.sim.restart(ground.node);
+    let refused = |_: &Simulation| ground.refusal.borrow().is_some();
+    assert!(ground.sim.run_until(refused, LIMIT), "it starts without its metadata");
     let refusal = ground.refusal.borrow_mut().take().unwrap_or_default();
     assert!(refusal.contains("metadata log is damaged"), "{refusal}");
     let (told, left, _) = repair(&disk.after(CrashKind::Kill, 1), 1, None);
@@ -431,7 +431,7 @@ fn metadata_in_doubt_is_kept() {
 
 /// The broker has all topics, and gives out new numbers.
 fn go_on(ground: &offline::Ground, given: i64) {
-    ground.world.restart(ground.node);
+    ground.sim.restart(ground.node);
     ground.client(async move |client| {
         for topic in offline::TOPICS {
             let (code, end) = client.list_offset(topic, 0, -1).await?;
@@ -449,7 +449,7 @@ fn go_on(ground: &offline::Ground, given: i64) {
 fn compacted_segments_outlive_their_checkpoint() {
     const TABLE: &str = "table";
     let ground = offline::Ground::new();
-    let disk = ground.world.disk(ground.node);
+    let disk = ground.sim.disk(ground.node);
     // Three records with one time fill a segment. Record 9 is staged, and longer than a file of the log.
     let write = |offsets: Range<i64>, wait_ms| {
         ground.client(async move |client| {
@@ -471,7 +471,7 @@ fn compacted_segments_outlive_their_checkpoint() {
             }
             Ok(())
         });
-        ground.world.run_for(Duration::from_millis(wait_ms));
+        ground.sim.run_for(Duration::from_millis(wait_ms));
     };
     let checkpoints = || {
         let mut found = BTreeSet::new();
@@ -492,7 +492,7 @@ fn compacted_segments_outlive_their_checkpoint() {
         assert_eq!(client.delete_records((TABLE, 0), 1, 1).await?, (0, 1));
         Ok(())
     });
-    ground.world.crash(ground.node, CrashKind::Kill);
+    ground.sim.crash(ground.node, CrashKind::Kill);
     for (path, at) in checkpoints().difference(&earlier) {
         assert!(disk.flip_bits(path, *at, 1));
     }
@@ -502,7 +502,7 @@ fn compacted_segments_outlive_their_checkpoint() {
     assert!(told.lost.is_empty() && told.hopeless.is_none(), "{told:?}");
     assert!(told.faults.iter().any(|fault| fault.contains("compacted segments")), "{told:?}");
     disk.replace(&left);
-    ground.world.restart(ground.node);
+    ground.sim.restart(ground.node);
     ground.client(async |client| {
         assert_eq!(client.list_offset(TABLE, 0, -2).await?, (0, 1));
         let (mut at, mut served) = (1, BTreeSet::new());

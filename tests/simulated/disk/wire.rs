@@ -1,4 +1,4 @@
-//! The requests that only the clients of these worlds send.
+//! The requests that only the clients of these simulations send.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::ProduceRequest;
 use net::builder::BatchBuilder;
 use net::client::Client;
-use rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 use shards::config::Options;
 
 use crate::node::talk::{
@@ -34,13 +34,13 @@ fn options(partitions: &str) -> Options {
 /// The most appends that waited at once.
 type Waiting = Rc<Cell<usize>>;
 
-fn world(seed: u64) -> (World, NodeId, SocketAddr, Waiting) {
-    let options_of_world = WorldOptions { disk_bytes: DISK_BYTES, ..WorldOptions::default() };
-    let world = World::new(seed, options_of_world);
+fn simulation(seed: u64) -> (Simulation, NodeId, SocketAddr, Waiting) {
+    let options_of_simulation = SimOptions { disk_bytes: DISK_BYTES, ..SimOptions::default() };
+    let sim = Simulation::new(seed, options_of_simulation);
     let most: Waiting = Rc::default();
     let seen = most.clone();
     let (node, address) = add_broker(
-        &world,
+        &sim,
         1,
         || options("2"),
         async move |broker| loop {
@@ -48,7 +48,7 @@ fn world(seed: u64) -> (World, NodeId, SocketAddr, Waiting) {
             broker.shard().sleep(Duration::from_millis(1)).await;
         },
     );
-    (world, node, address, most)
+    (sim, node, address, most)
 }
 
 /// One record of `bytes` bytes, with its sequence as an idempotent producer numbers it.
@@ -68,11 +68,11 @@ async fn read_response(client: &mut Client) -> (i16, i64) {
 #[test]
 fn what_comes_too_fast_waits_for_its_turn() {
     for seed in 0..3 {
-        let (world, _, address, most) = world(seed);
+        let (sim, _, address, most) = simulation(seed);
         let done = Rc::new(Cell::new(0));
         for producer in 0..4 {
             let done = done.clone();
-            begin_client(&world, address, async move |_, client| {
+            begin_client(&sim, address, async move |_, client| {
                 create(client).await;
                 let partition = (producer % i64::from(PARTITIONS)) as i32;
                 let (mut sent, mut last) = (0, -1);
@@ -91,7 +91,7 @@ fn what_comes_too_fast_waits_for_its_turn() {
                 done.set(done.get() + 1);
             });
         }
-        assert!(world.run_until(|_| done.get() == 4, LIMIT), "seed {seed}: produce hangs");
+        assert!(sim.run_until(|_| done.get() == 4, LIMIT), "seed {seed}: produce hangs");
         assert!(most.get() > 0, "seed {seed}: nothing ever waited");
     }
 }
@@ -99,14 +99,14 @@ fn what_comes_too_fast_waits_for_its_turn() {
 /// The producers have far more in flight than the shard of their partition has memory.
 #[test]
 fn producers_of_a_hot_partition_wait_on_a_node_with_many_shards() {
-    let machine = WorldOptions { net_fragment: false, ..WorldOptions::default() };
-    let world = World::new(1, machine);
+    let machine = SimOptions { net_fragment: false, ..SimOptions::default() };
+    let sim = Simulation::new(1, machine);
     let many =
         || Options { wal_budget_bytes: 8 << 20, request_memory_bytes: 2 << 20, ..options("1") };
-    let (_, address) = add_broker(&world, 16, many, async |_| {});
-    talk::run_client(&world, address, async |_, client| create(client).await);
+    let (_, address) = add_broker(&sim, 16, many, async |_| {});
+    talk::run_client(&sim, address, async |_, client| create(client).await);
     let producers = (0..16).map(|producer| {
-        begin_client(&world, address, async move |_, client| {
+        begin_client(&sim, address, async move |_, client| {
             for sequence in 0..20 {
                 let records = batch(producer, sequence, [8_000, 30_000][producer as usize % 2]);
                 client.send(&produce_request(0, 60_000, records), PRODUCE_VERSION).await.unwrap();
@@ -116,18 +116,18 @@ fn producers_of_a_hot_partition_wait_on_a_node_with_many_shards() {
             }
         })
     });
-    Vec::from_iter(producers).into_iter().for_each(|producer| producer.finish(&world, LIMIT));
+    Vec::from_iter(producers).into_iter().for_each(|producer| producer.finish(&sim, LIMIT));
 }
 
 /// With a full disk nothing leaves the log. A produce then ends in its time with an error that
 /// says that nothing was appended, and the same sequences are taken when there is space again.
 #[test]
 fn who_waits_in_vain_is_told_in_time_and_taken_later() {
-    let (world, node, address, most) = world(7);
+    let (sim, node, address, most) = simulation(7);
     let refused = Rc::new(RefCell::new(Vec::new()));
     let taken = Rc::new(Cell::new(0));
     let (errors, count) = (refused.clone(), taken.clone());
-    begin_client(&world, address, async move |shard, client| {
+    begin_client(&sim, address, async move |shard, client| {
         create(client).await;
         let mut next = 0;
         while next < 60 {
@@ -149,13 +149,13 @@ fn who_waits_in_vain_is_told_in_time_and_taken_later() {
             }
         }
     });
-    assert!(world.run_until(|_| taken.get() > 0, LIMIT), "produce hangs");
-    let space = world.disk(node).space();
-    world.disk(node).set_capacity(space.total_bytes - space.available_bytes);
-    assert!(world.run_until(|_| refused.borrow().len() >= 2, LIMIT), "nobody is refused");
+    assert!(sim.run_until(|_| taken.get() > 0, LIMIT), "produce hangs");
+    let space = sim.disk(node).space();
+    sim.disk(node).set_capacity(space.total_bytes - space.available_bytes);
+    assert!(sim.run_until(|_| refused.borrow().len() >= 2, LIMIT), "nobody is refused");
     assert!(most.get() > 0, "it was refused without a wait");
-    world.disk(node).set_capacity(DISK_BYTES);
-    assert!(world.run_until(|_| taken.get() == 60, LIMIT), "no data is taken again");
+    sim.disk(node).set_capacity(DISK_BYTES);
+    assert!(sim.run_until(|_| taken.get() == 60, LIMIT), "no data is taken again");
     // NOT_ENOUGH_REPLICAS: retriable, nothing was appended.
     assert!(refused.borrow().iter().all(|error| *error == 19), "{:?}", refused.borrow());
 }
@@ -163,10 +163,10 @@ fn who_waits_in_vain_is_told_in_time_and_taken_later() {
 /// The producer's next batch was already on its way, and arrives when there is room again.
 #[test]
 fn a_batch_does_not_overtake_one_that_has_waited_in_vain() {
-    let (world, node, address, _) = world(7);
+    let (sim, node, address, _) = simulation(7);
     let (sent, is_refused) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(false)));
     let flags = (sent.clone(), is_refused.clone());
-    let producer = begin_client(&world, address, async move |shard, client| {
+    let producer = begin_client(&sim, address, async move |shard, client| {
         let (sent, is_refused) = flags;
         create(client).await;
         let mut produce =
@@ -181,17 +181,17 @@ fn a_batch_does_not_overtake_one_that_has_waited_in_vain() {
             assert_eq!(produce(sequence).await, code, "{sequence}, after {failed} failed");
         }
     });
-    assert!(world.run_until(|_| sent.get() > 0, LIMIT), "produce hangs");
-    let space = world.disk(node).space();
-    world.disk(node).set_capacity(space.total_bytes - space.available_bytes);
-    assert!(world.run_until(|_| is_refused.get(), LIMIT), "nobody is refused");
-    world.disk(node).set_capacity(DISK_BYTES);
-    producer.finish(&world, LIMIT);
+    assert!(sim.run_until(|_| sent.get() > 0, LIMIT), "produce hangs");
+    let space = sim.disk(node).space();
+    sim.disk(node).set_capacity(space.total_bytes - space.available_bytes);
+    assert!(sim.run_until(|_| is_refused.get(), LIMIT), "nobody is refused");
+    sim.disk(node).set_capacity(DISK_BYTES);
+    producer.finish(&sim, LIMIT);
 }
 
 /// A log whose files are of another size with every start.
-fn world_of_files(partitions: &str) -> (World, NodeId, SocketAddr, Rc<Cell<u64>>) {
-    let world = World::new(11, WorldOptions::default());
+fn simulation_of_files(partitions: &str) -> (Simulation, NodeId, SocketAddr, Rc<Cell<u64>>) {
+    let sim = Simulation::new(11, SimOptions::default());
     let file_bytes = Rc::new(Cell::new(128 << 10));
     let (wanted, partitions) = (file_bytes.clone(), partitions.to_owned());
     let options = move || {
@@ -200,13 +200,13 @@ fn world_of_files(partitions: &str) -> (World, NodeId, SocketAddr, Rc<Cell<u64>>
         options.wal_budget_bytes = 4 * wanted.get();
         options
     };
-    let (node, address) = add_broker(&world, 1, options, async |_| {});
-    (world, node, address, file_bytes)
+    let (node, address) = add_broker(&sim, 1, options, async |_| {});
+    (sim, node, address, file_bytes)
 }
 
 /// Produces such batches, one after the other, each until it is taken.
-fn pour(world: &World, address: SocketAddr, batches: Vec<(i32, usize)>) {
-    run_client(world, address, async move |_, client| {
+fn pour(sim: &Simulation, address: SocketAddr, batches: Vec<(i32, usize)>) {
+    run_client(sim, address, async move |_, client| {
         create(client).await;
         for (partition, bytes) in batches {
             loop {
@@ -226,24 +226,24 @@ fn pour(world: &World, address: SocketAddr, batches: Vec<(i32, usize)>) {
 /// longer than the files of the next start.
 #[test]
 fn a_budget_may_shrink_below_what_is_in_use() {
-    let (world, node, address, file_bytes) = world_of_files("2");
+    let (sim, node, address, file_bytes) = simulation_of_files("2");
     file_bytes.set(1 << 20);
-    pour(&world, address, vec![(0, 600_000)]);
-    world.crash(node, CrashKind::Kill);
+    pour(&sim, address, vec![(0, 600_000)]);
+    sim.crash(node, CrashKind::Kill);
     file_bytes.set(128 << 10);
-    world.restart(node);
-    pour(&world, address, vec![(1, 32_000); 60]);
+    sim.restart(node);
+    pour(&sim, address, vec![(1, 32_000); 60]);
     // And grow.
-    world.crash(node, CrashKind::Kill);
+    sim.crash(node, CrashKind::Kill);
     file_bytes.set(1 << 20);
-    world.restart(node);
-    pour(&world, address, vec![(1, 32_000); 200]);
+    sim.restart(node);
+    pour(&sim, address, vec![(1, 32_000); 200]);
 }
 
 /// The last batches of all partitions are more than the budget.
 #[test]
 fn what_stays_in_the_log_holds_nothing_up() {
-    let (world, _, address, _) = world_of_files("40");
+    let (sim, _, address, _) = simulation_of_files("40");
     let last = (0..40).map(|partition| (partition, 30_000));
-    pour(&world, address, last.chain([(0, 30_000); 40]).collect());
+    pour(&sim, address, last.chain([(0, 30_000); 40]).collect());
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
-use rt::sim::{CrashKind, DeviceModel, World, WorldOptions};
+use rt::sim::{CrashKind, DeviceModel, SimOptions, Simulation};
 
 use crate::node::talk::{self, begin_client, run_client, LIMIT, PRODUCE_VERSION, TOPIC};
 
@@ -12,10 +12,10 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn consumers_of_a_saturated_disk_wait_for_their_records() {
-    let world = World::new(3, WorldOptions { net_fragment: false, ..WorldOptions::default() });
+    let sim = Simulation::new(3, SimOptions { net_fragment: false, ..SimOptions::default() });
     let options = || talk::options(&[("num.partitions", &PARTITIONS.to_string())]);
-    let (node, address) = talk::add_broker(&world, 2, options, async |_| {});
-    run_client(&world, address, async |shard, client| {
+    let (node, address) = talk::add_broker(&sim, 2, options, async |_| {});
+    run_client(&sim, address, async |shard, client| {
         talk::create(client).await;
         for partition in (0..3 * PARTITIONS).map(|it| it % PARTITIONS) {
             let batch = BatchBuilder::new().record(1000, None, Some(&[0; 20_000]));
@@ -25,22 +25,20 @@ fn consumers_of_a_saturated_disk_wait_for_their_records() {
         }
         shard.sleep(30 * SECOND).await;
     });
-    world.crash(node, CrashKind::Kill);
-    world.restart(node);
-    world.run_for(5 * SECOND);
-    world
-        .disk(node)
-        .set_model(DeviceModel { bytes_per_second: 80_000, ..DeviceModel::VIRTUAL_DISK });
+    sim.crash(node, CrashKind::Kill);
+    sim.restart(node);
+    sim.run_for(5 * SECOND);
+    sim.disk(node).set_model(DeviceModel { bytes_per_second: 80_000, ..DeviceModel::VIRTUAL_DISK });
     let fetch = |partition| {
-        begin_client(&world, address, async move |_, client| {
+        begin_client(&sim, address, async move |_, client| {
             let request = requests::fetch(TOPIC, partition, 0, 100_000);
             let found = client.call(&request, 12).await.unwrap().responses[0].partitions.remove(0);
             (found.error_code, found.records.is_some_and(|it| !it.is_empty()))
         })
     };
-    let began = world.now();
+    let began = sim.now();
     for job in Vec::from_iter((0..PARTITIONS).map(fetch)) {
-        assert_eq!(job.finish(&world, LIMIT), (0, true));
+        assert_eq!(job.finish(&sim, LIMIT), (0, true));
     }
-    assert!(world.now() - began > 8 * SECOND, "the reads have queued");
+    assert!(sim.now() - began > 8 * SECOND, "the reads have queued");
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{FetchRequest, FetchResponse, OffsetCommitRequest};
 use net::builder::BatchBuilder;
 use net::client::Client;
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use rt::Shard;
 use shards::config::Options;
 use shards::log::CacheBudget;
@@ -23,7 +23,7 @@ const MEMORY_BYTES: u64 = 4 << 20;
 
 /// Runs a conversation with a broker of two shards, which it can also look at.
 fn converse(body: impl AsyncFnOnce(&Shard, &mut Client, &[Broker]) + 'static) {
-    let world = World::new(1, WorldOptions::default());
+    let sim = Simulation::new(1, SimOptions::default());
     let started = Rc::new(RefCell::new(Vec::new()));
     let inside = started.clone();
     let options = || Options {
@@ -33,8 +33,8 @@ fn converse(body: impl AsyncFnOnce(&Shard, &mut Client, &[Broker]) + 'static) {
         ..talk::options(&[("num.partitions", "8")])
     };
     let keep = async move |broker: &Broker| inside.borrow_mut().push(broker.clone());
-    let (_, address) = add_broker(&world, 2, options, keep);
-    talk::run_client(&world, address, async move |shard, client| {
+    let (_, address) = add_broker(&sim, 2, options, keep);
+    talk::run_client(&sim, address, async move |shard, client| {
         talk::create(client).await;
         shard.sleep(Duration::from_secs(1)).await;
         body(shard, client, &started.take()).await;

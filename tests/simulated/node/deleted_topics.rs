@@ -1,5 +1,5 @@
 //! Topics that are deleted while the consumer groups that read them cannot be reached or written to,
-//! by one node in a simulated world.
+//! by one node in a simulation.
 //!
 //! A deletion waits for no coordinator, and what a group has committed for a deleted topic is never an
 //! offset of a later topic of that name.
@@ -13,7 +13,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{FindCoordinatorRequest, OffsetFetchRequest};
 use net::builder::BatchBuilder;
 use net::client::Client;
-use rt::sim::{CrashKind, DiskImage, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, DiskImage, NodeId, SimOptions, Simulation};
 use rt::Shard;
 use shards::lifecycle;
 
@@ -27,9 +27,9 @@ const DISK_BYTES: u64 = 1 << 30;
 const METADATA: usize = 4000;
 
 /// A node with a small log, that stops in order when it is told to.
-fn world(seed: u64) -> (World, NodeId, SocketAddr, Rc<Cell<bool>>) {
-    let options = WorldOptions { disk_bytes: DISK_BYTES, ..WorldOptions::default() };
-    let (world, stop) = (World::new(seed, options), Rc::new(Cell::new(false)));
+fn simulation(seed: u64) -> (Simulation, NodeId, SocketAddr, Rc<Cell<bool>>) {
+    let options = SimOptions { disk_bytes: DISK_BYTES, ..SimOptions::default() };
+    let (sim, stop) = (Simulation::new(seed, options), Rc::new(Cell::new(false)));
     let asked = stop.clone();
     let options = || {
         let mut options = talk::options(&[("offsets.topic.num.partitions", "1")]);
@@ -37,14 +37,14 @@ fn world(seed: u64) -> (World, NodeId, SocketAddr, Rc<Cell<bool>>) {
         options.wal_budget_bytes = 512 << 10;
         options
     };
-    let (node, address) = add_broker(&world, 1, options, async move |broker| {
+    let (node, address) = add_broker(&sim, 1, options, async move |broker| {
         while !asked.get() {
             broker.shard().sleep(Duration::from_millis(10)).await;
         }
         lifecycle::stop(broker.clone(), Duration::from_secs(2)).await;
         asked.set(false);
     });
-    (world, node, address, stop)
+    (sim, node, address, stop)
 }
 
 /// Commits an offset of partition 0, with so much metadata, once there is a coordinator.
@@ -83,30 +83,30 @@ async fn delete(client: &mut Client) -> i16 {
 /// for a while after it. Then there is another topic of that name, and its group begins anew.
 #[test]
 fn a_group_begins_anew_wherever_the_deletion_of_its_topic_was_cut_off() {
-    let (world, node, address, _) = world(1);
-    run_client(&world, address, async |shard, client| {
+    let (sim, node, address, _) = simulation(1);
+    run_client(&sim, address, async |shard, client| {
         create(client).await;
         commit(shard, client, 5, 0).await;
         assert_eq!(committed(shard, client).await, 5);
     });
-    let deleted = begin_client(&world, address, async |_, client| {
+    let deleted = begin_client(&sim, address, async |_, client| {
         assert_eq!(delete(client).await, 0);
     });
-    let mut cuts: Vec<DiskImage> = vec![world.disk(node).after(CrashKind::PowerCut, 0)];
-    let (mut operations, mut later) = (world.disk(node).operations(), 0);
+    let mut cuts: Vec<DiskImage> = vec![sim.disk(node).after(CrashKind::PowerCut, 0)];
+    let (mut operations, mut later) = (sim.disk(node).operations(), 0);
     while later < 20 {
-        assert!(world.step(), "nothing happens any more");
-        if world.disk(node).operations() != operations {
-            operations = world.disk(node).operations();
-            cuts.push(world.disk(node).after(CrashKind::PowerCut, operations));
+        assert!(sim.step(), "nothing happens any more");
+        if sim.disk(node).operations() != operations {
+            operations = sim.disk(node).operations();
+            cuts.push(sim.disk(node).after(CrashKind::PowerCut, operations));
             later += u32::from(deleted.is_done());
         }
     }
     let mut deletions = 0;
     for (number, cut) in cuts.iter().enumerate() {
-        let (world, node, address, _) = self::world(100 + number as u64);
-        world.disk(node).replace(cut);
-        deletions += run_client(&world, address, async move |shard, client| {
+        let (sim, node, address, _) = self::simulation(100 + number as u64);
+        sim.disk(node).replace(cut);
+        deletions += run_client(&sim, address, async move |shard, client| {
             // 3: the deletion had taken place.
             let code = delete(client).await;
             assert!(code == 0 || code == 3, "{code}");
@@ -120,32 +120,31 @@ fn a_group_begins_anew_wherever_the_deletion_of_its_topic_was_cut_off() {
 
 #[test]
 fn a_topic_is_deleted_while_the_groups_cannot_be_read() {
-    let (world, node, address, stop) = world(2);
-    run_client(&world, address, async |shard, client| {
+    let (sim, node, address, stop) = simulation(2);
+    run_client(&sim, address, async |shard, client| {
         create(client).await;
         for offset in 0..5 {
             commit(shard, client, offset, METADATA).await;
         }
     });
     stop.set(true);
-    assert!(world.run_until(|_| !stop.get(), LIMIT), "the node does not stop");
-    world.crash(node, CrashKind::Kill);
-    let segments = world.disk(node).files().into_iter().filter(|path| {
+    assert!(sim.run_until(|_| !stop.get(), LIMIT), "the node does not stop");
+    sim.crash(node, CrashKind::Kill);
+    let segments = sim.disk(node).files().into_iter().filter(|path| {
         path.starts_with("/data/topics") && path.extension().is_some_and(|suffix| suffix == "log")
     });
     let segments: Vec<PathBuf> = segments.collect();
     assert_eq!(segments.len(), 1, "only the groups have written anything: {segments:?}");
-    assert!(world.disk(node).flip_bits(&segments[0], METADATA as u64 + 1000, 1));
-    world.restart(node);
-    run_client(&world, address, async |_, client| {
+    assert!(sim.disk(node).flip_bits(&segments[0], METADATA as u64 + 1000, 1));
+    sim.restart(node);
+    run_client(&sim, address, async |_, client| {
         assert_eq!(delete(client).await, 0);
         create(client).await;
     });
     // It is the damage that this is about.
     let request =
         OffsetFetchRequest::default().with_group_id(requests::text(GROUP)).with_topics(None);
-    let response =
-        run_client(&world, address, async move |_, client| client.call(&request, 6).await);
+    let response = run_client(&sim, address, async move |_, client| client.call(&request, 6).await);
     assert_eq!(response.expect("an answer").error_code, 14, "COORDINATOR_LOAD_IN_PROGRESS");
 }
 
@@ -153,21 +152,21 @@ fn a_topic_is_deleted_while_the_groups_cannot_be_read() {
 /// a topic is what makes room.
 #[test]
 fn a_full_disk_is_freed_by_the_deletion_of_a_topic() {
-    let (world, node, address, _) = world(3);
+    let (sim, node, address, _) = simulation(3);
     let produce_one = |bytes: usize| {
         let value = vec![7; bytes];
         BatchBuilder::new().record(1_000, None, Some(&value)).build().expect("a batch").bytes
     };
-    run_client(&world, address, async move |shard, client| {
+    run_client(&sim, address, async move |shard, client| {
         create(client).await;
         for _ in 0..60 {
             assert_eq!(produce(client, produce_one(32_000)).await.error_code, 0);
         }
         commit(shard, client, 5, 0).await;
     });
-    let space = world.disk(node).space();
-    world.disk(node).set_capacity(space.total_bytes - space.available_bytes);
-    run_client(&world, address, async move |_, client| {
+    let space = sim.disk(node).space();
+    sim.disk(node).set_capacity(space.total_bytes - space.available_bytes);
+    run_client(&sim, address, async move |_, client| {
         // Down to less than what removes an offset.
         for bytes in [32_000, 1_000, 1] {
             let refused = loop {
@@ -179,13 +178,13 @@ fn a_full_disk_is_freed_by_the_deletion_of_a_topic() {
             assert_eq!(refused, 19, "NOT_ENOUGH_REPLICAS");
         }
     });
-    let before = world.disk(node).space().available_bytes;
-    run_client(&world, address, async |_, client| {
+    let before = sim.disk(node).space().available_bytes;
+    run_client(&sim, address, async |_, client| {
         assert_eq!(delete(client).await, 0);
     });
-    let freed = |world: &World| world.disk(node).space().available_bytes > before + 1_000_000;
-    assert!(world.run_until(freed, LIMIT), "the files stay");
-    run_client(&world, address, async move |shard, client| {
+    let freed = |sim: &Simulation| sim.disk(node).space().available_bytes > before + 1_000_000;
+    assert!(sim.run_until(freed, LIMIT), "the files stay");
+    run_client(&sim, address, async move |shard, client| {
         create(client).await;
         while produce(client, produce_one(32_000)).await.error_code != 0 {}
         commit(shard, client, 1, 0).await;

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
-use rt::sim::{DeviceModel, NodeId, World, WorldOptions};
+use rt::sim::{DeviceModel, NodeId, SimOptions, Simulation};
 use rt::Mutation;
 use shards::Broker;
 
@@ -20,7 +20,7 @@ const BATCH_BYTES: usize = 16_000;
 const PARTITIONS: i32 = 4;
 
 struct Node {
-    world: World,
+    sim: Simulation,
     id: NodeId,
     address: SocketAddr,
     broker: Broker,
@@ -30,12 +30,9 @@ struct Node {
 impl Node {
     fn start(model: DeviceModel, settings: &'static [(&str, &str)]) -> Node {
         // The network must not add to the latencies.
-        let network = WorldOptions {
-            net_fragment: false,
-            net_delay_ns: (1000, 2000),
-            ..WorldOptions::default()
-        };
-        let world = World::new(1, network);
+        let network =
+            SimOptions { net_fragment: false, net_delay_ns: (1000, 2000), ..SimOptions::default() };
+        let sim = Simulation::new(1, network);
         let options = move || {
             let partitions = PARTITIONS.to_string();
             let own = [("num.partitions", partitions.as_str()), ("log.retention.ms", "-1")];
@@ -48,18 +45,18 @@ impl Node {
         let started = Rc::new(Cell::new(None));
         let slot = started.clone();
         let (id, address) =
-            add_broker(&world, 1, options, async move |broker| slot.set(Some(broker.clone())));
-        run_client(&world, address, async |_, client| create(client).await);
-        world.run_for(10 * SECOND);
-        world.disk(id).set_model(model);
-        Node { world, id, address, broker: started.take().unwrap(), batch_bytes: BATCH_BYTES }
+            add_broker(&sim, 1, options, async move |broker| slot.set(Some(broker.clone())));
+        run_client(&sim, address, async |_, client| create(client).await);
+        sim.run_for(10 * SECOND);
+        sim.disk(id).set_model(model);
+        Node { sim, id, address, broker: started.take().unwrap(), batch_bytes: BATCH_BYTES }
     }
 
     /// Each producer sends a batch in each `interval`, or as fast as it can. Returns the sorted latencies.
     fn load(&self, producers: u32, interval: Duration, time: Duration) -> Vec<Duration> {
         let latencies = Rc::new(RefCell::new(Vec::new()));
         let (seen, address, batch_bytes) = (latencies.clone(), self.address, self.batch_bytes);
-        begin_client(&self.world, address, async move |shard, _| {
+        begin_client(&self.sim, address, async move |shard, _| {
             let (shard, seen, end) = (&shard, &seen, shard.now() + time);
             let produce = async |number: u32| {
                 let mut client = talk::connect(shard, address).await;
@@ -82,14 +79,14 @@ impl Node {
             };
             rt::join_all((0..producers).map(produce)).await;
         });
-        self.world.run_for(time);
+        self.sim.run_for(time);
         let mut latencies = latencies.take();
         latencies.sort();
         latencies
     }
 
     fn kept_files(&self) -> usize {
-        let files = self.world.disk(self.id).files();
+        let files = self.sim.disk(self.id).files();
         files
             .iter()
             .filter(|file| file.extension().is_some_and(|extension| extension == "kept"))
@@ -135,7 +132,7 @@ fn starved(mutation: Option<Mutation>) -> Vec<&'static str> {
         ..DeviceModel::VIRTUAL_DISK
     };
     let node = Node::start(slow, settings);
-    mutation.inspect(|mutation| node.world.mutate(*mutation));
+    mutation.inspect(|mutation| node.sim.mutate(*mutation));
     let context = node.broker.partition_table().storage().context();
     node.load(16, Duration::ZERO, 15 * SECOND);
     assert!(node.kept_files() > 0, "the disk is saturated");
@@ -148,7 +145,7 @@ fn starved(mutation: Option<Mutation>) -> Vec<&'static str> {
         ]
     };
     let before = progress();
-    begin_client(&node.world, node.address, async |_, client| {
+    begin_client(&node.sim, node.address, async |_, client| {
         client.call(&requests::set_config((4, ""), "wal.keep.files", "never"), 1).await.unwrap();
     });
     let mut starved = Vec::new();

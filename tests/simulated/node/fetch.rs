@@ -1,4 +1,4 @@
-//! How often a fetch that waits reads its partitions, by one node in a simulated world.
+//! How often a fetch that waits reads its partitions, by one node in a simulation.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -6,7 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use kafka_protocol::messages::FetchRequest;
 use net::builder::BatchBuilder;
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use shards::Broker;
 
 use crate::node::talk::{
@@ -34,13 +34,13 @@ fn request(min_bytes: i32, max_bytes: i32) -> FetchRequest {
 /// A batch of each partition, and a fetch of both that has room for the first one only. Gives how
 /// often that one was read.
 fn reads(request: FetchRequest) -> u64 {
-    let world = World::new(1, WorldOptions::default());
+    let sim = Simulation::new(1, SimOptions::default());
     let started = Started::default();
     let inside = started.clone();
     let options = || talk::options(&[("num.partitions", "4")]);
     let keep = async move |broker: &Broker| inside.borrow_mut().push(broker.clone());
-    let (_, address) = add_broker(&world, 2, options, keep);
-    let client = begin_client(&world, address, async move |_, client| {
+    let (_, address) = add_broker(&sim, 2, options, keep);
+    let client = begin_client(&sim, address, async move |_, client| {
         create(client).await;
         for (partition, bytes) in PARTITIONS.into_iter().zip([10, 1000]) {
             let produce = produce_request(partition, 5000, batch(bytes));
@@ -52,7 +52,7 @@ fn reads(request: FetchRequest) -> u64 {
         let bytes = |n: usize| partitions[n].records.as_ref().map(Bytes::len);
         assert_eq!((bytes(0), bytes(1)), (Some(batch(10).len()), Some(0)));
     });
-    let read = |_: &World| {
+    let read = |_: &Simulation| {
         let brokers = started.borrow();
         let partitions = brokers.iter().flat_map(|broker| broker.partition_table().partitions());
         let mut first = partitions.filter(|one| one.borrow().identity().partition == PARTITIONS[0]);
@@ -60,8 +60,8 @@ fn reads(request: FetchRequest) -> u64 {
         bytes / batch(10).len() as u64
     };
     // Whoever spins over two shards ends here, too; on one alone nothing else would ever run.
-    assert!(world.run_until(|world| client.is_done() || read(world) > 100, LIMIT), "no answer");
-    read(&world)
+    assert!(sim.run_until(|sim| client.is_done() || read(sim) > 100, LIMIT), "no answer");
+    read(&sim)
 }
 
 #[test]

@@ -9,7 +9,7 @@ use kafka_protocol::messages::ProduceRequest;
 use net::builder::BatchBuilder;
 use net::client::Client;
 use requests::ALL_BROKERS;
-use rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 use rt::Shard;
 
 use crate::node::talk::{
@@ -21,7 +21,7 @@ const DAY_MS: i64 = 86_400_000;
 const OUT_OF_ORDER: i16 = 45;
 
 struct Stage {
-    world: World,
+    sim: Simulation,
     node: NodeId,
     address: SocketAddr,
 }
@@ -29,27 +29,27 @@ struct Stage {
 impl Stage {
     /// A broker whose partitions forget producers after an hour.
     fn new() -> Stage {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         let options = || {
             let mut options = talk::options(&[("producer.id.expiration.ms", "3600000")]);
             options.wal_file_bytes = Some(128 << 10);
             options.wal_budget_bytes = 1 << 20;
             options
         };
-        let (node, address) = add_broker(&world, 1, options, async |_| {});
-        let stage = Stage { world, node, address };
+        let (node, address) = add_broker(&sim, 1, options, async |_| {});
+        let stage = Stage { sim, node, address };
         stage.talk(async |_, client| create(client).await);
         stage
     }
 
     /// Has a client of its own say something, and waits until it is through.
     fn talk<T: 'static>(&self, what: impl AsyncFnOnce(&Shard, &mut Client) -> T + 'static) -> T {
-        run_client(&self.world, self.address, what)
+        run_client(&self.sim, self.address, what)
     }
 
     fn restart(&self, kind: CrashKind) {
-        self.world.crash(self.node, kind);
-        self.world.restart(self.node);
+        self.sim.crash(self.node, kind);
+        self.sim.restart(self.node);
     }
 
     /// Code and offset of a batch with one record, told to partition 0.
@@ -92,19 +92,19 @@ fn a_producer_expires_by_the_leaders_time_only() {
     assert_eq!(stage.produce(7, 0, DAY_MS), (0, 0));
     // A host whose time is set anew makes nobody silent for longer.
     for jump_ms in [3 * DAY_MS, -3 * DAY_MS] {
-        stage.world.run_for(3 * MINUTE);
-        stage.world.jump_wall_clock(stage.node, jump_ms);
-        stage.world.run_for(3 * MINUTE);
+        stage.sim.run_for(3 * MINUTE);
+        stage.sim.jump_wall_clock(stage.node, jump_ms);
+        stage.sim.run_for(3 * MINUTE);
         assert_eq!(stage.produce(7, 9, DAY_MS).0, OUT_OF_ORDER);
     }
     // Nor does the hour begin anew with each start.
     for _ in 0..5 {
         stage.restart(CrashKind::PowerCut);
-        stage.world.run_for(8 * MINUTE);
+        stage.sim.run_for(8 * MINUTE);
     }
     assert_eq!(stage.produce(7, 0, DAY_MS), (0, 0));
     assert_eq!(stage.produce(8, 0, DAY_MS), (0, 1));
-    stage.world.run_for(20 * MINUTE);
+    stage.sim.run_for(20 * MINUTE);
     assert_eq!(stage.produce(7, 9, DAY_MS), (0, 2), "silent for more than an hour");
     assert_eq!(stage.produce(8, 9, DAY_MS).0, OUT_OF_ORDER);
     stage.restart(CrashKind::Kill);
@@ -118,13 +118,13 @@ fn a_producer_expires_by_the_leaders_time_only() {
 fn after_a_long_time_without_a_leader_a_retry_comes_first() {
     let stage = Stage::new();
     assert_eq!(stage.produce(7, 0, DAY_MS), (0, 0));
-    stage.world.run_for(5 * MINUTE);
-    stage.world.crash(stage.node, CrashKind::PowerCut);
-    stage.world.jump_wall_clock(stage.node, 30 * DAY_MS);
-    stage.world.restart(stage.node);
-    stage.world.run_for(5 * MINUTE);
+    stage.sim.run_for(5 * MINUTE);
+    stage.sim.crash(stage.node, CrashKind::PowerCut);
+    stage.sim.jump_wall_clock(stage.node, 30 * DAY_MS);
+    stage.sim.restart(stage.node);
+    stage.sim.run_for(5 * MINUTE);
     assert_eq!(stage.produce(7, 0, DAY_MS), (0, 0));
-    stage.world.run_for(10 * MINUTE);
+    stage.sim.run_for(10 * MINUTE);
     assert_eq!(stage.produce(7, 9, DAY_MS), (0, 1), "it had its time");
 }
 
@@ -132,10 +132,10 @@ fn after_a_long_time_without_a_leader_a_retry_comes_first() {
 fn another_expiration_time_counts_for_partitions_that_are_open() {
     let stage = Stage::new();
     assert_eq!(stage.produce(7, 0, DAY_MS), (0, 0));
-    stage.world.run_for(3 * MINUTE);
+    stage.sim.run_for(3 * MINUTE);
     assert_eq!(stage.produce(7, 9, DAY_MS).0, OUT_OF_ORDER);
     stage.expire_after("5000");
-    stage.world.run_for(3 * MINUTE);
+    stage.sim.run_for(3 * MINUTE);
     assert_eq!(stage.produce(7, 9, DAY_MS), (0, 1));
 }
 
@@ -163,7 +163,7 @@ fn many_producers_stop_nothing() {
     });
     for kind in [CrashKind::PowerCut, CrashKind::Kill] {
         // Rounds of flushes, and so checkpoints.
-        stage.world.run_for(MINUTE / 3);
+        stage.sim.run_for(MINUTE / 3);
         for id in [0, 399, 799] {
             assert_eq!(stage.produce(id, 4, 0), (0, 4 * PRODUCERS + id), "{kind:?}");
             assert_eq!(stage.produce(id, 6, 0).0, OUT_OF_ORDER);

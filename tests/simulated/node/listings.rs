@@ -1,7 +1,7 @@
 //! The shared encoding of all topics gives the same response as the handler for named topics.
 
 use kafka_protocol::messages::MetadataRequest;
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use shards::metadata::access::{Acl, Change, Grant, Host, Operation, Resource};
 use shards::metadata::Command;
 
@@ -34,17 +34,16 @@ fn name(number: usize) -> String {
 #[test]
 fn a_listing_is_current_and_respects_acls_in_every_version() {
     for has_acls in [false, true] {
-        let world = World::new(1, WorldOptions { net_fragment: false, ..WorldOptions::default() });
+        let sim = Simulation::new(1, SimOptions { net_fragment: false, ..SimOptions::default() });
         let options = move || {
             let mut options = talk::options(&[]);
             options.security.has_acls = has_acls;
             options
         };
-        let (_, address) = add_broker(&world, 1, options, async |broker| {
-            drop(broker.submit(acls()).await.unwrap())
-        });
-        world.run_for(std::time::Duration::from_secs(3));
-        run_client(&world, address, async move |_, client| {
+        let (_, address) =
+            add_broker(&sim, 1, options, async |broker| drop(broker.submit(acls()).await.unwrap()));
+        sim.run_for(std::time::Duration::from_secs(3));
+        run_client(&sim, address, async move |_, client| {
             let mut count = 0;
             for version in (0..=13).flat_map(|version| [version; 2]) {
                 let new = count..count.max(300) + 2;

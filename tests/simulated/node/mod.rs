@@ -1,4 +1,4 @@
-//! One node of one or several shards in a simulated world, and clients that speak the wire format.
+//! One node of one or several shards in a simulation, and clients that speak the wire format.
 
 mod back_pressure;
 mod busy_disk;

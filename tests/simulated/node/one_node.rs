@@ -1,4 +1,4 @@
-//! One node of several shards in a simulated world, and a client that speaks the wire format.
+//! One node of several shards in a simulation, and a client that speaks the wire format.
 
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -11,7 +11,7 @@ use net::builder::BatchBuilder;
 use net::client::Client;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
-use rt::sim::{CrashKind, World, WorldOptions};
+use rt::sim::{CrashKind, SimOptions, Simulation};
 use shards::config::{Acknowledge, Options};
 use shards::metadata::META_OWNER;
 use shards::partition::backlog::Begun;
@@ -60,34 +60,34 @@ fn values(mut records: Bytes) -> Vec<(i64, String)> {
     values
 }
 
-fn world(seed: u64, shards: u16) -> (World, rt::sim::NodeId, SocketAddr) {
-    world_that_responds(seed, shards, Acknowledge::Durable)
+fn simulation(seed: u64, shards: u16) -> (Simulation, rt::sim::NodeId, SocketAddr) {
+    simulation_that_responds(seed, shards, Acknowledge::Durable)
 }
 
-fn world_that_responds(
+fn simulation_that_responds(
     seed: u64,
     shards: u16,
     acknowledge: Acknowledge,
-) -> (World, rt::sim::NodeId, SocketAddr) {
-    let world = World::new(seed, WorldOptions::default());
-    let (node, address) = add_broker(&world, shards, move || options(acknowledge), async |_| {});
-    (world, node, address)
+) -> (Simulation, rt::sim::NodeId, SocketAddr) {
+    let sim = Simulation::new(seed, SimOptions::default());
+    let (node, address) = add_broker(&sim, shards, move || options(acknowledge), async |_| {});
+    (sim, node, address)
 }
 
 #[test]
 fn what_was_acknowledged_is_read_back_after_a_power_cut() {
     for seed in 0..4 {
-        let (world, node, address) = world(seed, 2);
-        run_client(&world, address, async |_, client| {
+        let (sim, node, address) = simulation(seed, 2);
+        run_client(&sim, address, async |_, client| {
             create(client).await;
             for n in 0..50 {
                 assert_eq!(produce(client, &format!("value {n}")).await, (0, n));
             }
         });
-        world.crash(node, CrashKind::PowerCut);
-        world.run_for(Duration::from_millis(100));
-        world.restart(node);
-        run_client(&world, address, async |_, client| {
+        sim.crash(node, CrashKind::PowerCut);
+        sim.run_for(Duration::from_millis(100));
+        sim.restart(node);
+        run_client(&sim, address, async |_, client| {
             let mut next = 0;
             while next < 50 {
                 for found in values(fetch(client, next).await) {
@@ -102,9 +102,9 @@ fn what_was_acknowledged_is_read_back_after_a_power_cut() {
 
 #[test]
 fn the_port_is_reachable_only_when_the_node_serves() {
-    let (world, _, address) = world(1, 1);
+    let (sim, _, address) = simulation(1, 1);
     assert_eq!(address.ip().is_ipv4(), IpAddr::V4(Ipv4Addr::LOCALHOST).is_ipv4());
-    run_client(&world, address, async |_, client| create(client).await);
+    run_client(&sim, address, async |_, client| create(client).await);
 }
 
 /// How long one write to the disk takes in the test below.
@@ -113,13 +113,13 @@ const SLOW: Duration = Duration::from_secs(1);
 /// Produces one record on a disk that is slow from then on. Gives how long its response took, and how
 /// many bytes could be read behind the record before it, half a second after the response.
 fn produce_on_a_slow_disk(
-    world: &World,
+    sim: &Simulation,
     node: rt::sim::NodeId,
     address: SocketAddr,
 ) -> (Duration, usize) {
     let (has_produced, is_slow) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
     let (produced, slow) = (has_produced.clone(), is_slow.clone());
-    let producer = begin_client(world, address, async move |shard, client| {
+    let producer = begin_client(sim, address, async move |shard, client| {
         create(client).await;
         assert_eq!(produce(client, "before").await, (0, 0));
         produced.set(true);
@@ -130,34 +130,34 @@ fn produce_on_a_slow_disk(
         assert_eq!(produce(client, "slow").await, (0, 1));
         (shard.now() - began, fetch(client, 1).await.len())
     });
-    assert!(world.run_until(|_| has_produced.get(), LIMIT), "the first produce hangs");
-    let mut faults = world.disk(node).faults();
+    assert!(sim.run_until(|_| has_produced.get(), LIMIT), "the first produce hangs");
+    let mut faults = sim.disk(node).faults();
     faults.slow_by_ns = SLOW.as_nanos() as u64;
-    world.disk(node).set_faults(faults);
+    sim.disk(node).set_faults(faults);
     is_slow.set(true);
-    producer.finish(world, LIMIT)
+    producer.finish(sim, LIMIT)
 }
 
 #[test]
 fn a_durable_response_waits_for_the_disk_and_a_relaxed_one_does_not() {
-    let (world, node, address) = world(3, 1);
-    let (took, readable) = produce_on_a_slow_disk(&world, node, address);
+    let (sim, node, address) = simulation(3, 1);
+    let (took, readable) = produce_on_a_slow_disk(&sim, node, address);
     assert!(took >= SLOW, "answered after {took:?}");
     assert!(readable > 0, "what is answered is committed");
 
     for seed in 0..4 {
-        let (world, node, address) = world_that_responds(seed, 1, Acknowledge::Relaxed);
-        let (took, readable) = produce_on_a_slow_disk(&world, node, address);
+        let (sim, node, address) = simulation_that_responds(seed, 1, Acknowledge::Relaxed);
+        let (took, readable) = produce_on_a_slow_disk(&sim, node, address);
         assert!(took < SLOW, "answered after {took:?}");
         // Raft is told what is durable and nothing else, so consumers wait.
         assert_eq!(readable, 0, "a record that is not durable was shown");
-        let mut faults = world.disk(node).faults();
+        let mut faults = sim.disk(node).faults();
         faults.slow_by_ns = 0;
-        world.disk(node).set_faults(faults);
+        sim.disk(node).set_faults(faults);
         // The acknowledged record may be lost. What is there afterwards is a log without a gap.
-        world.crash(node, CrashKind::PowerCut);
-        world.restart(node);
-        run_client(&world, address, async |_, client| {
+        sim.crash(node, CrashKind::PowerCut);
+        sim.restart(node);
+        run_client(&sim, address, async |_, client| {
             let (error, next) = produce(client, "after").await;
             assert!(error == 0 && (next == 1 || next == 2), "{error} {next}");
             let mut found = Vec::new();
@@ -178,8 +178,8 @@ fn a_durable_response_waits_for_the_disk_and_a_relaxed_one_does_not() {
 /// that came just before.
 #[test]
 fn deleted_records_stay_deleted_after_a_power_cut() {
-    let (world, node, address) = world(2, 1);
-    run_client(&world, address, async |_, client| {
+    let (sim, node, address) = simulation(2, 1);
+    run_client(&sim, address, async |_, client| {
         create(client).await;
         for offset in 0..3 {
             assert_eq!(produce(client, "value").await, (0, offset));
@@ -187,10 +187,10 @@ fn deleted_records_stay_deleted_after_a_power_cut() {
         let response = delete_records(client, 2).await;
         assert_eq!((response.error_code, response.low_watermark), (0, 2));
     });
-    world.crash(node, CrashKind::PowerCut);
-    world.restart(node);
+    sim.crash(node, CrashKind::PowerCut);
+    sim.restart(node);
     let request = requests::list_offsets(TOPIC, &[0], -2);
-    let start = run_client(&world, address, async move |_, client| client.call(&request, 5).await);
+    let start = run_client(&sim, address, async move |_, client| client.call(&request, 5).await);
     assert_eq!(requests::listed(&start.expect("an answer")), (0, 2));
 }
 
@@ -198,12 +198,12 @@ fn deleted_records_stay_deleted_after_a_power_cut() {
 type Stopped = Rc<Cell<Option<Broker>>>;
 
 /// A node that starts, and stops in order when it is told to; then its broker is handed over.
-fn world_that_stops() -> (World, rt::sim::NodeId, Rc<Cell<bool>>, Stopped) {
-    let world = World::new(5, WorldOptions::default());
+fn simulation_that_stops() -> (Simulation, rt::sim::NodeId, Rc<Cell<bool>>, Stopped) {
+    let sim = Simulation::new(5, SimOptions::default());
     let (asked, stopped) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(None)));
     let (stop, slot) = (asked.clone(), stopped.clone());
     let (node, _) = add_broker(
-        &world,
+        &sim,
         1,
         || options(Acknowledge::Durable),
         async move |broker| {
@@ -214,29 +214,29 @@ fn world_that_stops() -> (World, rt::sim::NodeId, Rc<Cell<bool>>, Stopped) {
             slot.set(Some(broker.clone()));
         },
     );
-    (world, node, asked, stopped)
+    (sim, node, asked, stopped)
 }
 
 #[test]
 fn work_that_comes_after_a_stop_in_order_is_no_failure() {
-    let (world, _, asked, stopped) = world_that_stops();
-    world.run_for(Duration::from_secs(1));
+    let (sim, _, asked, stopped) = simulation_that_stops();
+    sim.run_for(Duration::from_secs(1));
     asked.set(true);
-    world.run_for(Duration::from_secs(3));
+    sim.run_for(Duration::from_secs(3));
     let broker = stopped.take().expect("it has stopped");
     broker.groups().remove(META_OWNER).expect_err("the log takes no more");
     // A node that took this for a failure would panic.
-    world.run_for(Duration::from_secs(1));
+    sim.run_for(Duration::from_secs(1));
 }
 
 /// With `flush = relaxed` a producer may get its response before the entry had its turn.
 #[test]
 fn what_was_taken_just_before_a_stop_in_order_is_there_after_it() {
-    let world = World::new(6, WorldOptions::default());
+    let sim = Simulation::new(6, SimOptions::default());
     let (asked, stopped) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
     let (stop, done) = (asked.clone(), stopped.clone());
     let relaxed = || options(Acknowledge::Relaxed);
-    let (node, address) = add_broker(&world, 1, relaxed, async move |broker| {
+    let (node, address) = add_broker(&sim, 1, relaxed, async move |broker| {
         while !stop.get() {
             broker.shard().sleep(Duration::from_millis(10)).await;
         }
@@ -252,7 +252,7 @@ fn what_was_taken_just_before_a_stop_in_order_is_there_after_it() {
     });
     let is_waiting = Rc::new(Cell::new(false));
     let waits = is_waiting.clone();
-    let client = begin_client(&world, address, async move |shard, client| {
+    let client = begin_client(&sim, address, async move |shard, client| {
         create(client).await;
         assert_eq!(produce(client, "first").await, (0, 0));
         waits.set(true);
@@ -261,43 +261,43 @@ fn what_was_taken_just_before_a_stop_in_order_is_there_after_it() {
         }
         values(fetch(&mut connect(shard, address).await, 1).await)
     });
-    assert!(world.run_until(|_| is_waiting.get(), LIMIT));
+    assert!(sim.run_until(|_| is_waiting.get(), LIMIT));
     asked.set(true);
-    assert!(world.run_until(|_| stopped.get(), LIMIT), "the node does not stop");
-    world.crash(node, CrashKind::PowerCut);
+    assert!(sim.run_until(|_| stopped.get(), LIMIT), "the node does not stop");
+    sim.crash(node, CrashKind::PowerCut);
     asked.set(false);
-    world.restart(node);
+    sim.restart(node);
     is_waiting.set(false);
-    assert_eq!(client.finish(&world, LIMIT), [(1, "last".to_owned())]);
+    assert_eq!(client.finish(&sim, LIMIT), [(1, "last".to_owned())]);
 }
 
 #[test]
 fn a_flush_that_does_not_end_in_time_does_not_harm_the_stop() {
-    let (world, node, asked, stopped) = world_that_stops();
-    let address = SocketAddr::new(world.address(node), PORT);
-    run_client(&world, address, async |_, client| {
+    let (sim, node, asked, stopped) = simulation_that_stops();
+    let address = SocketAddr::new(sim.address(node), PORT);
+    run_client(&sim, address, async |_, client| {
         create(client).await;
         assert_eq!(produce(client, &"x".repeat(9000)).await, (0, 0));
     });
-    let mut faults = world.disk(node).faults();
+    let mut faults = sim.disk(node).faults();
     faults.slow_by_ns = 3 * SLOW.as_nanos() as u64;
-    world.disk(node).set_faults(faults);
+    sim.disk(node).set_faults(faults);
     // A round begins by itself, and does not end before the log has stopped.
-    world.run_for(Duration::from_secs(6));
+    sim.run_for(Duration::from_secs(6));
     asked.set(true);
-    world.run_for(Duration::from_secs(60));
+    sim.run_for(Duration::from_secs(60));
     assert!(stopped.take().is_some(), "the node does not stop");
 }
 
 #[test]
 fn a_log_that_fails_while_the_node_stops_is_a_failure() {
-    let (world, node, asked, stopped) = world_that_stops();
-    world.run_for(Duration::from_secs(1));
-    let mut faults = world.disk(node).faults();
+    let (sim, node, asked, stopped) = simulation_that_stops();
+    sim.run_for(Duration::from_secs(1));
+    let mut faults = sim.disk(node).faults();
     faults.fail_next_write = Some(5);
-    world.disk(node).set_faults(faults);
+    sim.disk(node).set_faults(faults);
     asked.set(true);
-    let ended = catch_unwind(AssertUnwindSafe(|| world.run_for(Duration::from_secs(3))));
+    let ended = catch_unwind(AssertUnwindSafe(|| sim.run_for(Duration::from_secs(3))));
     let panic = ended.expect_err("it must not end as if all were well");
     let text = panic.downcast_ref::<String>().map_or("", String::as_str);
     assert!(text.contains("the write-ahead log has failed"), "{text}");

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ProduceRequest, TopicName};
 use net::builder::BatchBuilder;
 use net::client::Client;
 use net::compress::Codec;
-use rt::sim::{DiskState, World, WorldOptions};
+use rt::sim::{DiskState, SimOptions, Simulation};
 use rt::Shard;
 
 use crate::node::talk::{
@@ -24,23 +24,23 @@ fn converse(
     (seed, shards): (u64, u16),
     conversation: impl AsyncFn(&Shard, &mut Client, &Cell<DiskState>) + Copy + 'static,
 ) {
-    let world = World::new(seed, WorldOptions::default());
+    let sim = Simulation::new(seed, SimOptions::default());
     let options = || talk::options(&[("num.partitions", "4")]);
-    let (broker, address) = add_broker(&world, shards, options, async |_| {});
+    let (broker, address) = add_broker(&sim, shards, options, async |_| {});
     let disk = Rc::new(Cell::new(DiskState::Working));
     let wanted = disk.clone();
-    let client = begin_client(&world, address, async move |shard, client| {
+    let client = begin_client(&sim, address, async move |shard, client| {
         create(client).await;
         shard.sleep(Duration::from_secs(1)).await;
         conversation(shard, client, &disk).await;
     });
-    let is_over = |world: &World| {
-        if world.disk(broker).state() != wanted.get() {
-            world.disk(broker).set_state(wanted.get());
+    let is_over = |sim: &Simulation| {
+        if sim.disk(broker).state() != wanted.get() {
+            sim.disk(broker).set_state(wanted.get());
         }
-        !world.is_running(client.node)
+        !sim.is_running(client.node)
     };
-    assert!(world.run_until(is_over, LIMIT), "the conversation hangs");
+    assert!(sim.run_until(is_over, LIMIT), "the conversation hangs");
 }
 
 fn batch(codec: Codec, value_bytes: usize) -> Bytes {

@@ -1,9 +1,9 @@
-//! What a produce is told by one node in a simulated world, where the response depends on the log.
+//! What a produce is told by one node in a simulation, where the response depends on the log.
 
 use bytes::Bytes;
 use net::builder::BatchBuilder;
 use net::client::Client;
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 
 use crate::node::talk::{self, add_broker, create, delete_records, run_client};
 
@@ -46,7 +46,7 @@ async fn conversation(client: &mut Client) {
 
 #[test]
 fn a_refusal_tells_the_log_start_when_kafkas_does() {
-    let world = World::new(1, WorldOptions::default());
-    let (_, address) = add_broker(&world, 2, || talk::options(&[]), async |_| {});
-    run_client(&world, address, async |_, client| conversation(client).await);
+    let sim = Simulation::new(1, SimOptions::default());
+    let (_, address) = add_broker(&sim, 2, || talk::options(&[]), async |_| {});
+    run_client(&sim, address, async |_, client| conversation(client).await);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ProduceRequest;
 use net::builder::BatchBuilder;
-use rt::sim::{CrashKind, DeviceModel, DiskFaults, DiskState, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, DeviceModel, DiskFaults, DiskState, NodeId, SimOptions, Simulation};
 use shards::config::Options;
 use shards::Broker;
 
@@ -16,7 +16,7 @@ use crate::node::talk::{self, add_broker, begin_client, create, run_client, PROD
 const SECOND: Duration = Duration::from_secs(1);
 
 struct Node {
-    world: World,
+    sim: Simulation,
     id: NodeId,
     address: SocketAddr,
     shards: Rc<RefCell<Vec<Broker>>>,
@@ -29,7 +29,7 @@ fn request(partition: i32, bytes: usize) -> ProduceRequest {
 
 impl Node {
     fn start(count: u16, partitions: i32, tune: impl Fn(&mut Options) + 'static) -> Node {
-        let world = World::new(1, WorldOptions { net_fragment: false, ..WorldOptions::default() });
+        let sim = Simulation::new(1, SimOptions { net_fragment: false, ..SimOptions::default() });
         let shards = Rc::<RefCell<Vec<Broker>>>::default();
         let started = shards.clone();
         let options = move || {
@@ -41,13 +41,12 @@ impl Node {
             tune(&mut options);
             options
         };
-        let (id, address) = add_broker(&world, count, options, async move |it| {
-            started.borrow_mut().push(it.clone())
-        });
-        world.disk_at(id, "/disk2");
-        run_client(&world, address, async |_, client| create(client).await);
-        world.run_for(6 * SECOND);
-        Node { world, id, address, shards }
+        let (id, address) =
+            add_broker(&sim, count, options, async move |it| started.borrow_mut().push(it.clone()));
+        sim.disk_at(id, "/disk2");
+        run_client(&sim, address, async |_, client| create(client).await);
+        sim.run_for(6 * SECOND);
+        Node { sim, id, address, shards }
     }
 
     /// The code and offset of each batch. `in_flight` of them are sent together.
@@ -57,7 +56,7 @@ impl Node {
         in_flight: usize,
     ) -> Vec<(i16, i64)> {
         let partitions = Vec::from_iter(partitions);
-        run_client(&self.world, self.address, async move |_, client| {
+        run_client(&self.sim, self.address, async move |_, client| {
             let mut responses = Vec::new();
             for some in partitions.chunks(in_flight) {
                 for partition in some {
@@ -77,7 +76,7 @@ impl Node {
         let stored = Rc::new(Cell::new(0));
         for partition in partitions {
             let (stored, request) = (stored.clone(), request(partition, bytes));
-            begin_client(&self.world, self.address, async move |shard, client| {
+            begin_client(&self.sim, self.address, async move |shard, client| {
                 for sent in 1..=u32::MAX {
                     client.send(&request, PRODUCE_VERSION).await.unwrap();
                     if sent >= 50 {
@@ -96,13 +95,13 @@ impl Node {
 
     fn restart(&self) {
         self.shards.take();
-        self.world.crash(self.id, CrashKind::PowerCut);
-        self.world.restart(self.id);
-        self.world.run_for(3 * SECOND);
+        self.sim.crash(self.id, CrashKind::PowerCut);
+        self.sim.restart(self.id);
+        self.sim.run_for(3 * SECOND);
     }
 
     fn count_files(&self, extension: &str) -> usize {
-        let files = self.world.disk(self.id).files();
+        let files = self.sim.disk(self.id).files();
         files.iter().filter(|it| it.extension().is_some_and(|it| it == extension)).count()
     }
 }
@@ -115,10 +114,10 @@ fn costs(shards: u16, iops: u64) -> [f64; 4] {
         (it.wal_budget_bytes, it.wal_file_bytes) =
             (128 << 20, Some((32 << 20) / u64::from(shards)));
     });
-    let (world, delays) = (&node.world, Rc::new(RefCell::new(Vec::new())));
-    world.disk(node.id).set_iops(iops);
+    let (sim, delays) = (&node.sim, Rc::new(RefCell::new(Vec::new())));
+    sim.disk(node.id).set_iops(iops);
     let (seen, address) = (delays.clone(), node.address);
-    begin_client(world, address, async move |shard, _| {
+    begin_client(sim, address, async move |shard, _| {
         for number in 0..100 {
             let (own, seen) = (shard.clone(), seen.clone());
             let mut due = shard.now() + INTERVAL * number / 100;
@@ -141,9 +140,9 @@ fn costs(shards: u16, iops: u64) -> [f64; 4] {
     });
     let counts_after = |time| {
         delays.take();
-        world.run_for(time);
+        sim.run_for(time);
         let messages = node.shards.borrow().iter().map(Broker::messages_to_shards).sum();
-        [world.disk(node.id).operations() / 2, messages, world.wake_ups(node.id)]
+        [sim.disk(node.id).operations() / 2, messages, sim.wake_ups(node.id)]
     };
     let (before, after) = (counts_after(2 * SECOND), counts_after(2 * SECOND));
     let mut delays = delays.take();
@@ -170,7 +169,7 @@ fn many_slow_partitions_are_flushed_later_and_spread_over_time() {
     let node = Node::start(1, 512, |it| it.wal_budget_bytes = 128 << 20);
     node.produce(0..512, 1);
     for (seconds, segments) in [(15, 0..=0), (12, 100..=400), (15, 512..=512)] {
-        node.world.run_for(seconds * SECOND);
+        node.sim.run_for(seconds * SECOND);
         assert!(segments.contains(&node.count_files("log")), "{}", node.count_files("log"));
     }
 }
@@ -181,10 +180,10 @@ fn files_are_kept_by_default_but_only_while_the_disk_is_saturated() {
     node.produce([0; 1000], 1);
     assert_eq!(node.count_files("kept"), 0);
     let faults = DiskFaults { slow_by_ns: 10_000_000, ..DiskFaults::default() };
-    node.world.disk(node.id).set_faults(faults);
+    node.sim.disk(node.id).set_faults(faults);
     node.produce([0; 4000], 50);
     assert!(node.count_files("kept") > 0);
-    node.world.run_for(60 * SECOND);
+    node.sim.run_for(60 * SECOND);
     assert_eq!(node.count_files("kept"), 0);
 }
 
@@ -195,18 +194,18 @@ fn a_hanging_disk_stops_only_its_own_partitions() {
             (it.more_data_dirs, it.wal_budget_bytes) = (vec!["/disk2".into()], 4 << 20);
         });
         node.produce([0, 1], 1);
-        node.world.run_for(10 * SECOND);
+        node.sim.run_for(10 * SECOND);
         if restarts {
             node.restart();
         }
-        let second = node.world.disk_at(node.id, "/disk2");
+        let second = node.sim.disk_at(node.id, "/disk2");
         second.set_state(state);
         let responses = node.produce([0, 1].repeat(600), 1);
         let count =
             |partition| responses.iter().skip(partition).step_by(2).filter(|it| it.0 == 0).count();
         assert!(count(0) == 600 && count(1) < 300, "{state:?}: {} and {}", count(0), count(1));
         second.set_state(DiskState::Working);
-        node.world.run_for(10 * SECOND);
+        node.sim.run_for(10 * SECOND);
         let next = 1 + count(1) as i64;
         assert_eq!(node.produce([1], 1), [(0, next)]);
         node.restart();
@@ -224,12 +223,12 @@ fn a_slow_disk_slows_only_its_own_partitions() {
             it.cache_bytes = 4 << 20;
         });
         node.produce([0, 1], 1);
-        node.world.run_for(10 * SECOND);
+        node.sim.run_for(10 * SECOND);
         let slow = DeviceModel { bytes_per_second, ..DeviceModel::VIRTUAL_DISK };
-        node.world.disk_at(node.id, "/disk2").set_model(slow);
+        node.sim.disk_at(node.id, "/disk2").set_model(slow);
         let stored = node.flood(1..2, bytes);
         // It writes more than the WAL holds.
-        let slowest = run_client(&node.world, node.address, async |shard, client| {
+        let slowest = run_client(&node.sim, node.address, async |shard, client| {
             let mut slowest = Duration::ZERO;
             for _ in 0..400 {
                 shard.sleep(SECOND / 100).await;
@@ -243,7 +242,7 @@ fn a_slow_disk_slows_only_its_own_partitions() {
         let (before, wal_bytes) = (stored.get(), node.shards.borrow()[0].wal().stats().file_bytes);
         println!("{bytes} bytes: {slowest:?}, {before} batches, a WAL of {wal_bytes} bytes");
         assert!(slowest < 4 * SECOND && wal_bytes < 8 << 20, "{bytes}: {slowest:?}, {wal_bytes}");
-        node.world.run_for(3 * SECOND);
+        node.sim.run_for(3 * SECOND);
         assert!(stored.get() > before, "{bytes}: the slow disk still takes records");
     }
 }
@@ -256,17 +255,17 @@ fn the_entries_that_wait_for_a_slow_disk_follow_the_memory() {
             (it.memory_bytes, it.wal_budget_bytes) = (Some(64 << 20), 128 << 20);
             (it.wal_file_bytes, it.request_memory_bytes) = (Some(1 << 20), 32 << 20);
         });
-        node.world.disk(node.id).set_state(DiskState::WritesHang);
+        node.sim.disk(node.id).set_state(DiskState::WritesHang);
         for partition in 0..partitions {
             let request = request(partition, bytes).with_acks(0);
-            begin_client(&node.world, node.address, async move |shard, client| {
+            begin_client(&node.sim, node.address, async move |shard, client| {
                 for _ in 0..100 / partitions {
                     client.send(&request, PRODUCE_VERSION).await.unwrap();
                 }
                 shard.sleep(SECOND).await;
             });
         }
-        node.world.run_for(SECOND / 2);
+        node.sim.run_for(SECOND / 2);
         let broker = node.shards.borrow()[0].clone();
         let groups = broker.partition_table().storage().partitions().borrow();
         let statuses = groups.keys().filter_map(|group| broker.groups().status(*group));
@@ -283,21 +282,21 @@ fn the_staged_batches_of_a_hanging_disk_leave_memory_to_the_others() {
         (it.wal_budget_bytes, it.wal_file_bytes) = (256 << 20, Some(8 << 20));
     });
     node.produce(0..PARTITIONS, 1);
-    node.world.run_for(10 * SECOND);
+    node.sim.run_for(10 * SECOND);
     let send_long_batches = || {
         for partition in 0..PARTITIONS {
-            begin_client(&node.world, node.address, async move |shard, client| {
+            begin_client(&node.sim, node.address, async move |shard, client| {
                 client.send(&request(partition, 900_000), PRODUCE_VERSION).await.unwrap();
                 shard.sleep(SECOND).await;
             });
         }
-        node.world.run_for(10 * SECOND);
+        node.sim.run_for(10 * SECOND);
     };
     // These allocate the room for the next ones.
     send_long_batches();
-    node.world.disk_at(node.id, "/disk2").set_state(DiskState::WritesHang);
+    node.sim.disk_at(node.id, "/disk2").set_state(DiskState::WritesHang);
     send_long_batches();
-    let response = run_client(&node.world, node.address, async |_, client| {
+    let response = run_client(&node.sim, node.address, async |_, client| {
         client.call(&request(0, 40_000), PRODUCE_VERSION).await.unwrap()
     });
     assert_eq!(requests::produced(&response).0, 0);
@@ -311,8 +310,8 @@ fn a_deletion_on_a_hanging_disk_does_not_stop_the_flushes() {
         (it.more_data_dirs, it.wal_budget_bytes) = (vec!["/disk2".into()], 4 << 20);
     });
     node.produce([0], 1);
-    node.world.run_for(10 * SECOND);
-    run_client(&node.world, node.address, async |shard, client| {
+    node.sim.run_for(10 * SECOND);
+    run_client(&node.sim, node.address, async |shard, client| {
         client.call(&requests::metadata(&["other"]), 9).await.unwrap();
         let mut request = request(0, 16_000);
         request.topic_data[0].name.0 = "other".into();
@@ -320,8 +319,8 @@ fn a_deletion_on_a_hanging_disk_does_not_stop_the_flushes() {
         shard.sleep(10 * SECOND).await;
     });
     assert_eq!(node.count_files("log"), 1, "the other segment is on the second disk");
-    node.world.disk_at(node.id, "/disk2").set_state(DiskState::WritesHang);
-    begin_client(&node.world, node.address, async |_, client| {
+    node.sim.disk_at(node.id, "/disk2").set_state(DiskState::WritesHang);
+    begin_client(&node.sim, node.address, async |_, client| {
         client.call(&requests::delete_topic("other", 5000, 5), 5).await.unwrap();
     });
     assert_eq!(node.produce([0; 600], 1).pop(), Some((0, 600)));

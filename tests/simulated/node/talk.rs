@@ -10,7 +10,7 @@ use kafka_protocol::messages::delete_records_response::DeleteRecordsPartitionRes
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use net::client::Client;
-use rt::sim::{NodeId, World};
+use rt::sim::{NodeId, Simulation};
 use rt::Shard;
 use shards::config::Options;
 use shards::Broker;
@@ -35,13 +35,13 @@ pub fn options(settings: &[(&str, &str)]) -> Options {
 
 /// Adds a node that starts a broker, and then runs `then` on each shard. Both closures are called for each start.
 pub fn add_broker(
-    world: &World,
+    sim: &Simulation,
     shards: u16,
     options: impl Fn() -> Options + 'static,
     then: impl AsyncFn(&Broker) + 'static,
 ) -> (NodeId, SocketAddr) {
     let then = Rc::new(then);
-    let node = world.add_node("broker", shards, move |shard| {
+    let node = sim.add_node("broker", shards, move |shard| {
         let (options, then) = (Arc::new(options()), then.clone());
         async move {
             let broker = bootstrap::start(&shard, &options, |_| {}).await.expect("the node starts");
@@ -49,16 +49,16 @@ pub fn add_broker(
             std::future::pending().await
         }
     });
-    (node, SocketAddr::new(world.address(node), PORT))
+    (node, SocketAddr::new(sim.address(node), PORT))
 }
 
 /// Starts a client that connects to the broker.
 pub fn begin_client<T: 'static>(
-    world: &World,
+    sim: &Simulation,
     address: SocketAddr,
     body: impl AsyncFnOnce(&Shard, &mut Client) -> T + 'static,
 ) -> Job<T> {
-    Job::start(world, "client", async move |shard| {
+    Job::start(sim, "client", async move |shard| {
         body(&shard, &mut connect(&shard, address).await).await
     })
 }
@@ -66,11 +66,11 @@ pub fn begin_client<T: 'static>(
 /// Runs such a client to its end.
 #[track_caller]
 pub fn run_client<T: 'static>(
-    world: &World,
+    sim: &Simulation,
     address: SocketAddr,
     body: impl AsyncFnOnce(&Shard, &mut Client) -> T + 'static,
 ) -> T {
-    begin_client(world, address, body).finish(world, LIMIT)
+    begin_client(sim, address, body).finish(sim, LIMIT)
 }
 
 /// Tries until the broker is there.

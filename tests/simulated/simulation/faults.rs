@@ -1,4 +1,4 @@
-//! What goes wrong in a world, one fault in each round of work.
+//! What goes wrong in a simulation, one fault in each round of work.
 
 use std::time::Duration;
 
@@ -40,11 +40,11 @@ impl Stage {
 
     /// Takes back everything that was switched on or planned and has not come about.
     pub fn end_faults(&mut self) {
-        self.world.crash_after_polls(self.node, u64::MAX / 2, CrashKind::Kill);
-        self.world.crash_at_disk_operation(self.node, u64::MAX, CrashKind::Kill);
-        self.world.disk(self.node).set_faults(DiskFaults::default());
-        self.world.disk(self.node).set_capacity(DISK_BYTES);
-        self.world.set_network(DELAY_NS, 0);
+        self.sim.crash_after_polls(self.node, u64::MAX / 2, CrashKind::Kill);
+        self.sim.crash_at_disk_operation(self.node, u64::MAX, CrashKind::Kill);
+        self.sim.disk(self.node).set_faults(DiskFaults::default());
+        self.sim.disk(self.node).set_capacity(DISK_BYTES);
+        self.sim.set_network(DELAY_NS, 0);
         self.stop.set(false);
     }
 
@@ -111,11 +111,11 @@ impl Stage {
         let kind = self.kind();
         if self.one_in(2) {
             let polls = self.below(0, polls);
-            self.world.crash_after_polls(self.node, polls, kind);
+            self.sim.crash_after_polls(self.node, polls, kind);
         } else {
-            let now = self.world.disk(self.node).operations();
+            let now = self.sim.disk(self.node).operations();
             let at = now + self.below(1, operations);
-            self.world.crash_at_disk_operation(self.node, at, kind);
+            self.sim.crash_at_disk_operation(self.node, at, kind);
         }
     }
 
@@ -128,7 +128,7 @@ impl Stage {
         self.report.stops += 1;
         let node = self.node;
         let limit = Duration::from_secs(20);
-        let stopped = self.drive(limit, |world, _| !world.is_running(node))?;
+        let stopped = self.drive(limit, |sim, _| !sim.is_running(node))?;
         self.stop.set(false);
         if !stopped {
             return Err(Violation::new(Rule::Stuck, "the broker does not stop when it is told to"));
@@ -143,7 +143,7 @@ impl Stage {
     fn cut_connections(&mut self) -> Result<(), Violation> {
         for _ in 0..self.below(1, 6) {
             let place = self.below(1, self.nodes.len() as u64 - 1) as usize;
-            self.world.cut_connections(self.node, self.nodes[place]);
+            self.sim.cut_connections(self.node, self.nodes[place]);
             self.report.cuts += 1;
             let pause_ms = self.below(1, 60);
             self.run_for(pause_ms)?;
@@ -152,9 +152,9 @@ impl Stage {
     }
 
     fn cut_at_any_byte(&mut self) -> Result<(), Violation> {
-        self.world.set_network(DELAY_NS, 2_000);
+        self.sim.set_network(DELAY_NS, 2_000);
         let outcome = self.run_for(300);
-        self.world.set_network(DELAY_NS, 0);
+        self.sim.set_network(DELAY_NS, 0);
         outcome
     }
 
@@ -165,10 +165,10 @@ impl Stage {
             1 => 200_000_000,
             _ => 20_000_000,
         };
-        self.world.disk(self.node).set_faults(DiskFaults { slow_by_ns, ..DiskFaults::default() });
+        self.sim.disk(self.node).set_faults(DiskFaults { slow_by_ns, ..DiskFaults::default() });
         let ms = 400 + slow_by_ns / 1_000_000;
         self.run_for(ms)?;
-        self.world.disk(self.node).set_faults(DiskFaults::default());
+        self.sim.disk(self.node).set_faults(DiskFaults::default());
         Ok(())
     }
 
@@ -208,13 +208,13 @@ impl Stage {
     ) -> Result<bool, Violation> {
         self.may_fail_stop = Some(EIO);
         self.may_not_start = true;
-        self.world.disk(self.node).set_faults(fault);
+        self.sim.disk(self.node).set_faults(fault);
         self.run_for(400)?;
-        let met = met(&self.world.disk(self.node).faults());
-        self.world.disk(self.node).set_faults(DiskFaults::default());
+        let met = met(&self.sim.disk(self.node).faults());
+        self.sim.disk(self.node).set_faults(DiskFaults::default());
         let node = self.node;
         let limit = Duration::from_millis(STOP_MS);
-        if met && !self.drive(limit, |world, _| !world.is_running(node))? {
+        if met && !self.drive(limit, |sim, _| !sim.is_running(node))? {
             return Err(Violation::new(Rule::WentOn, "a write or a sync failed, the node goes on"));
         }
         self.may_fail_stop = None;
@@ -227,10 +227,10 @@ impl Stage {
     /// is started meanwhile, or was just being started, may refuse, or find that its log has no room
     /// to go on.
     fn full_disk(&mut self) -> Result<(), Violation> {
-        let space = self.world.disk(self.node).space();
+        let space = self.sim.disk(self.node).space();
         let used = space.total_bytes - space.available_bytes;
         let left = self.below(0, 300_000);
-        self.world.disk(self.node).set_capacity(used + left);
+        self.sim.disk(self.node).set_capacity(used + left);
         self.report.full_disks += 1;
         self.may_not_start = true;
         let full_ms = self.below(50, 2000);
@@ -241,7 +241,7 @@ impl Stage {
             self.restart();
             self.run_for(300)?;
         }
-        self.world.disk(self.node).set_capacity(DISK_BYTES);
+        self.sim.disk(self.node).set_capacity(DISK_BYTES);
         // What was begun while there was no space comes to its end.
         self.run_for(100)?;
         self.may_not_start = false;
@@ -253,7 +253,7 @@ impl Stage {
     /// The broker's clock is off by an hour at most: nothing expires early.
     fn jump_clock(&mut self) -> Result<(), Violation> {
         let offset_ms = self.below(0, 2 * HOUR_MS as u64) as i64 - HOUR_MS;
-        self.world.set_wall_clock(self.node, offset_ms);
+        self.sim.set_wall_clock(self.node, offset_ms);
         self.report.clock_jumps += 1;
         Ok(())
     }

@@ -1,10 +1,10 @@
-//! What the clients of a world asked for and were told, and every rule about records that this
+//! What the clients of a simulation asked for and were told, and every rule about records that this
 //! must keep.
 //!
 //! Rules hold as things happen where they can, and over the whole log at the end. What one client
 //! was told binds every request that another begins later: an acknowledged offset lies below every
 //! high watermark told since, and neither the watermark nor the log start goes back. The first
-//! violation is kept and ends the run. Shared by all nodes of one world, which run on one thread.
+//! violation is kept and ends the run. Shared by all nodes of one simulation, which run on one thread.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,7 @@ pub enum Rule {
     Panicked,
     /// Somebody waits for ever.
     Stuck,
-    /// A partition is still in memory when its world has ended.
+    /// A partition is still in memory when its simulation has ended.
     Kept,
 }
 
@@ -185,7 +185,7 @@ pub struct History {
 }
 
 impl History {
-    /// To be asked when the world has ended: nothing of it may be left.
+    /// To be asked when the simulation has ended: nothing of it may be left.
     pub fn judge_memory(&self) -> Result<(), Violation> {
         let kept = self.partitions.iter().filter(|one| one.strong_count() > 0).count();
         if kept == 0 {

@@ -1,4 +1,4 @@
-//! One world under one seed: a broker, its clients, rounds of faults, and the judgement.
+//! One simulation under one seed: a broker, its clients, rounds of faults, and the judgement.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bootstrap::StartError;
-use rt::sim::{CrashKind, DiskFaults, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, DiskFaults, NodeId, SimOptions, Simulation};
 use rt::{Either, Mutation, Shard};
 use shards::config::{FlushMode, Options, Settings};
 use shards::lifecycle;
@@ -204,7 +204,7 @@ async fn broker(shard: Shard, options: Arc<Options>, history: Shared, stop: Rc<C
 }
 
 pub struct Stage {
-    pub world: World,
+    pub sim: Simulation,
     pub node: NodeId,
     pub history: Shared,
     pub report: Report,
@@ -223,17 +223,17 @@ pub struct Stage {
 
 impl Stage {
     fn new(seed: u64, faults: Faults, mutation: Option<Mutation>) -> Stage {
-        let options = WorldOptions {
+        let options = SimOptions {
             disk_bytes: DISK_BYTES,
             disk: faults.disk(),
             tasks_per_turn_max: 16,
-            ..WorldOptions::default()
+            ..SimOptions::default()
         };
-        let world = World::new(seed, options);
+        let sim = Simulation::new(seed, options);
         if let Some(mutation) = mutation {
-            world.mutate(mutation);
+            sim.mutate(mutation);
         }
-        let random = |below: u64| world.random() % below;
+        let random = |below: u64| sim.random() % below;
         let flush = if random(2) == 0 { FlushMode::Dsync } else { FlushMode::Fdatasync };
         let cache_bytes = if random(3) == 0 { 512 << 10 } else { 64 << 20 };
         let mut options = self::options(flush, cache_bytes);
@@ -245,10 +245,10 @@ impl Stage {
         history.borrow_mut().mutated = mutation.is_some();
         let (lives, switch) = (history.clone(), stop.clone());
         let main = move |shard| broker(shard, options.clone(), lives.clone(), switch.clone());
-        let node = world.add_node("broker", 1 + random(3) as u16, main);
-        let address = SocketAddr::new(world.address(node), PORT);
+        let node = sim.add_node("broker", 1 + random(3) as u16, main);
+        let address = SocketAddr::new(sim.address(node), PORT);
         Stage {
-            world,
+            sim,
             node,
             history,
             report: Report::default(),
@@ -263,11 +263,11 @@ impl Stage {
     }
 
     pub fn below(&self, low: u64, high: u64) -> u64 {
-        low + self.world.random() % (high - low + 1)
+        low + self.sim.random() % (high - low + 1)
     }
 
     pub fn one_in(&self, chances: u64) -> bool {
-        self.world.random().is_multiple_of(chances)
+        self.sim.random().is_multiple_of(chances)
     }
 
     fn add_client<F>(
@@ -281,7 +281,7 @@ impl Stage {
         history.borrow_mut().clients += usize::from(finishes);
         let name = format!("client {}", self.nodes.len());
         let run = move |shard: Shard| main(shard, address, history.clone());
-        self.nodes.push(self.world.add_node(&name, 1, run));
+        self.nodes.push(self.sim.add_node(&name, 1, run));
     }
 
     fn add_clients(&mut self) {
@@ -323,17 +323,17 @@ impl Stage {
     pub fn drive(
         &mut self,
         time: Duration,
-        done: impl Fn(&World, &History) -> bool,
+        done: impl Fn(&Simulation, &History) -> bool,
     ) -> Result<bool, Violation> {
-        let end = self.world.now() + time;
+        let end = self.sim.now() + time;
         loop {
             let step = AssertUnwindSafe(|| {
-                let over = |world: &World| {
+                let over = |sim: &Simulation| {
                     let history = self.history.borrow();
                     let broken = history.violation.is_some();
-                    world.now() >= end || broken || done(world, &history)
+                    sim.now() >= end || broken || done(sim, &history)
                 };
-                self.world.run_until(over, time)
+                self.sim.run_until(over, time)
             });
             if let Err(panic) = catch_unwind(step) {
                 let text = panic_text(&*panic);
@@ -354,7 +354,7 @@ impl Stage {
                 let rule = if *gives_up { Rule::Lost } else { Rule::NotStarted };
                 return Err(Violation::new(rule, error));
             }
-            return Ok(done(&self.world, &history));
+            return Ok(done(&self.sim, &history));
         }
     }
 
@@ -363,7 +363,7 @@ impl Stage {
     }
 
     pub fn crash_with(&mut self, kind: CrashKind) {
-        self.world.crash(self.node, kind);
+        self.sim.crash(self.node, kind);
         match kind {
             CrashKind::Kill => self.report.kills += 1,
             CrashKind::PowerCut => self.report.power_cuts += 1,
@@ -372,13 +372,13 @@ impl Stage {
 
     /// Starts the broker if it does not run, perhaps with another number of shards.
     pub fn restart(&self) {
-        if self.world.is_running(self.node) {
+        if self.sim.is_running(self.node) {
             return;
         }
         if self.one_in(4) {
-            self.world.set_shards(self.node, self.below(1, 3) as u16);
+            self.sim.set_shards(self.node, self.below(1, 3) as u16);
         }
-        self.world.restart(self.node);
+        self.sim.restart(self.node);
     }
 
     /// Faults end; everybody finishes, the whole log is read and judged, twice, with crashes and
@@ -417,7 +417,7 @@ impl Stage {
         }
         let second = self.audit()?;
         first.same(&second)?;
-        self.report.trace = self.world.trace_hash();
+        self.report.trace = self.sim.trace_hash();
         let history = self.history.borrow();
         self.report.acknowledged = history.acknowledged() as u64;
         self.report.batches_read = history.batches_read;

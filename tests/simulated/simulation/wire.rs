@@ -18,7 +18,7 @@ pub const NO_ERROR: i16 = 0;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 const EARLIEST: i64 = -2;
 
-/// A partition of the world, by its number: of the topic `t`, which keeps everything, but for the
+/// A partition of the simulation, by its number: of the topic `t`, which keeps everything, but for the
 /// last one, which is the only partition of `d`, where records are deleted.
 pub type Place = usize;
 /// Partitions of `t`.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_wal::{Index, Wal, WalError, WalOptions};
-use rt::sim::{CrashKind, World, WorldOptions};
+use rt::sim::{CrashKind, SimOptions, Simulation};
 use rt::Shard;
 
 use crate::common::{checkpoint, entry, finish, open, open_with, owner, vote, OPTIONS};
@@ -131,8 +131,8 @@ fn a_start_with_another_budget_may_be_interrupted() {
     for operations in 1..60 {
         let starts = Rc::new(RefCell::new(0));
         let counted = Rc::clone(&starts);
-        let world = World::new(operations, WorldOptions::default());
-        let node = world.add_node("node", 1, move |shard| {
+        let sim = Simulation::new(operations, SimOptions::default());
+        let node = sim.add_node("node", 1, move |shard| {
             *counted.borrow_mut() += 1;
             let start = *counted.borrow();
             async move {
@@ -150,17 +150,17 @@ fn a_start_with_another_budget_may_be_interrupted() {
                 wal.stop().await;
             }
         });
-        finish(&world, node);
-        world.restart(node);
-        world.run_for(Duration::from_millis(500));
-        world.crash(node, CrashKind::Kill);
-        world.restart(node);
-        let next = world.disk(node).operations() + operations;
-        world.crash_at_disk_operation(node, next, CrashKind::Kill);
-        finish(&world, node);
+        finish(&sim, node);
+        sim.restart(node);
+        sim.run_for(Duration::from_millis(500));
+        sim.crash(node, CrashKind::Kill);
+        sim.restart(node);
+        let next = sim.disk(node).operations() + operations;
+        sim.crash_at_disk_operation(node, next, CrashKind::Kill);
+        finish(&sim, node);
         for _ in 0..3 {
-            world.restart(node);
-            finish(&world, node);
+            sim.restart(node);
+            finish(&sim, node);
         }
     }
 }

@@ -12,7 +12,7 @@ use chronik_wal::{
     Flush, GroupId, HardState, Index, Owner, Pointer, RecordRef, RecoveredReplica, ReplicaId, Term,
     Wal, WalOptions,
 };
-use rt::sim::{CrashKind, World, WorldOptions};
+use rt::sim::{CrashKind, SimOptions, Simulation};
 use rt::{Dir, Shard, ShardId};
 
 const GROUPS: u64 = 7;
@@ -175,20 +175,17 @@ async fn work(wals: &[Wal], model: &Rc<RefCell<Model>>) {
 #[test]
 fn a_change_of_shards_survives_crashes() {
     let rounds = rt::sim::for_seeds("-p chronik-wal --test wal layout::", 25, |seed| {
-        let world = World::new(seed, WorldOptions::default());
+        let sim = Simulation::new(seed, SimOptions::default());
         let model = Rc::new(RefCell::new(Model { shards: 2, ..Model::default() }));
         let inside = Rc::clone(&model);
-        let id = world.add_node("node", 1, move |shard| node(shard, Rc::clone(&inside)));
+        let id = sim.add_node("node", 1, move |shard| node(shard, Rc::clone(&inside)));
         for _ in 0..12 {
-            let kind = if world.random().is_multiple_of(2) {
-                CrashKind::Kill
-            } else {
-                CrashKind::PowerCut
-            };
-            world.crash_after_polls(id, 1 + world.random() % 800, kind);
-            world.run_until(|world| !world.is_running(id), Duration::from_secs(20));
-            assert!(!world.is_running(id), "a round waits for ever");
-            world.restart(id);
+            let kind =
+                if sim.random().is_multiple_of(2) { CrashKind::Kill } else { CrashKind::PowerCut };
+            sim.crash_after_polls(id, 1 + sim.random() % 800, kind);
+            sim.run_until(|sim| !sim.is_running(id), Duration::from_secs(20));
+            assert!(!sim.is_running(id), "a round waits for ever");
+            sim.restart(id);
         }
 
         model.borrow().rounds
@@ -204,8 +201,8 @@ fn a_directory_that_a_killed_process_made_is_there_after_a_power_cut() {
     for operation in 1..24 {
         let written = Rc::new(Cell::new(false));
         let told = Rc::clone(&written);
-        let world = World::new(operation, WorldOptions::default());
-        let node = world.add_node("node", 1, move |shard| {
+        let sim = Simulation::new(operation, SimOptions::default());
+        let node = sim.add_node("node", 1, move |shard| {
             let written = Rc::clone(&told);
             async move {
                 let data = shard.create_dir("/data").await.expect("the folder can be made");
@@ -216,12 +213,12 @@ fn a_directory_that_a_killed_process_made_is_there_after_a_power_cut() {
                 std::future::pending::<()>().await;
             }
         });
-        world.crash_at_disk_operation(node, operation, CrashKind::Kill);
-        world.run_for(Duration::from_secs(1));
-        world.restart(node);
-        assert!(world.run_until(|_| written.get(), Duration::from_secs(1)));
-        world.crash(node, CrashKind::PowerCut);
-        let content = world.disk(node).read_file("/data/wal/1/0/file");
+        sim.crash_at_disk_operation(node, operation, CrashKind::Kill);
+        sim.run_for(Duration::from_secs(1));
+        sim.restart(node);
+        assert!(sim.run_until(|_| written.get(), Duration::from_secs(1)));
+        sim.crash(node, CrashKind::PowerCut);
+        let content = sim.disk(node).read_file("/data/wal/1/0/file");
         assert_eq!(content.as_deref(), Some(&b"durable"[..]), "killed at operation {operation}");
     }
 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_wal::{Damage, FileSequence, FrameNumber, Recovered, WalError};
-use rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 
 use crate::common::{checkpoint, entry, finish, open, open_with, owner, vote, OPTIONS};
 
@@ -28,7 +28,7 @@ enum End {
 
 /// A log that was written and has ended; its node tells how it opens, and ends, at each start.
 struct Ground {
-    world: World,
+    sim: Simulation,
     node: NodeId,
     told: Rc<RefCell<Option<Opened>>>,
     /// Its later lives deal with what was lost.
@@ -37,11 +37,11 @@ struct Ground {
 
 impl Ground {
     fn new(end: End) -> Ground {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         let told: Rc<RefCell<Option<Opened>>> = Rc::default();
         let settles: Rc<Cell<bool>> = Rc::default();
         let (slot, settling) = (Rc::clone(&told), Rc::clone(&settles));
-        let node = world.add_node("node", 1, move |shard| {
+        let node = sim.add_node("node", 1, move |shard| {
             let (slot, settling) = (Rc::clone(&slot), Rc::clone(&settling));
             async move {
                 let (wal, recovered) = match open_with(&shard, OPTIONS).await {
@@ -67,21 +67,21 @@ impl Ground {
                 }
             }
         });
-        world.run_for(Duration::from_secs(10));
-        if world.is_running(node) {
-            world.crash(node, CrashKind::Kill);
+        sim.run_for(Duration::from_secs(10));
+        if sim.is_running(node) {
+            sim.crash(node, CrashKind::Kill);
         }
-        Ground { world, node, told, settles }
+        Ground { sim, node, told, settles }
     }
 
     fn logs(&self) -> Vec<PathBuf> {
         let is_log = |path: &PathBuf| path.extension().is_some_and(|end| end == "wal");
-        self.world.disk(self.node).files().into_iter().filter(is_log).collect()
+        self.sim.disk(self.node).files().into_iter().filter(is_log).collect()
     }
 
     /// The file in which the log ends.
     fn last(&self) -> PathBuf {
-        let disk = self.world.disk(self.node);
+        let disk = self.sim.disk(self.node);
         let written = |path: &&PathBuf| {
             disk.read_file(*path).is_some_and(|bytes| bytes[4096..].iter().any(|byte| *byte != 0))
         };
@@ -89,8 +89,8 @@ impl Ground {
     }
 
     fn start(&self) -> Opened {
-        self.world.restart(self.node);
-        finish(&self.world, self.node);
+        self.sim.restart(self.node);
+        finish(&self.sim, self.node);
         self.told.borrow_mut().take().expect("it was opened")
     }
 
@@ -121,7 +121,7 @@ fn an_end_that_turned_to_zeros_is_damage() {
     for end in ENDS {
         for block in [1, 6, 7] {
             let ground = Ground::new(end);
-            let (disk, last) = (ground.world.disk(ground.node), ground.last());
+            let (disk, last) = (ground.sim.disk(ground.node), ground.last());
             let bytes = disk.read_file(&last).expect("it is there");
             assert!(disk.overwrite(
                 &last,
@@ -141,7 +141,7 @@ fn an_end_that_turned_to_zeros_is_damage() {
 #[test]
 fn what_was_lost_is_found_once_and_remembered() {
     let ground = Ground::new(End::Killed);
-    let (disk, last) = (ground.world.disk(ground.node), ground.last());
+    let (disk, last) = (ground.sim.disk(ground.node), ground.last());
     let bytes = disk.read_file(&last).expect("it is there");
     assert!(disk.overwrite(&last, 4096, &vec![0; bytes.len() - 4096]));
     // Three entries find room in the first file, six in the second.
@@ -154,7 +154,7 @@ fn a_last_file_that_is_gone_is_missed() {
     for end in ENDS {
         // With a prepared one behind it: there is a gap.
         let ground = Ground::new(end);
-        let (disk, last) = (ground.world.disk(ground.node), ground.last());
+        let (disk, last) = (ground.sim.disk(ground.node), ground.last());
         assert!(ground.logs().last() > Some(&last), "one is prepared");
         assert!(disk.remove_file(&last));
         let recovered = ground.start().expect("it opens");
@@ -162,7 +162,7 @@ fn a_last_file_that_is_gone_is_missed() {
         assert_eq!(recovered.report.lost, Some(missing), "{end:?}");
         // Without: nothing but `reached` tells.
         let ground = Ground::new(end);
-        let disk = ground.world.disk(ground.node);
+        let disk = ground.sim.disk(ground.node);
         let last = ground.last();
         for gone in ground.logs().into_iter().filter(|path| *path >= last) {
             assert!(disk.remove_file(gone));
@@ -176,7 +176,7 @@ fn a_last_file_that_is_gone_is_missed() {
 #[test]
 fn a_log_without_its_files_is_not_a_new_one() {
     let ground = Ground::new(End::Stopped);
-    let disk = ground.world.disk(ground.node);
+    let disk = ground.sim.disk(ground.node);
     let kept: Vec<_> =
         ground.logs().into_iter().map(|path| (disk.read_file(&path), path)).collect();
     for (_, path) in &kept {
@@ -198,7 +198,7 @@ fn emptied_files_are_missed_although_the_mark_is_emptied_too() {
     for (kept, is_zeroed) in [(0, false), (0, true), (4096, false), (4096, true)] {
         for end in ENDS {
             let ground = Ground::new(end);
-            let disk = ground.world.disk(ground.node);
+            let disk = ground.sim.disk(ground.node);
             for log in ground.logs() {
                 let bytes = disk.read_file(&log).expect("it is there").len();
                 assert!(match is_zeroed {
@@ -220,7 +220,7 @@ fn emptied_files_are_missed_although_the_mark_is_emptied_too() {
 fn an_emptied_last_file_is_missed_without_the_mark() {
     for end in ENDS {
         let ground = Ground::new(end);
-        let (disk, last) = (ground.world.disk(ground.node), ground.last());
+        let (disk, last) = (ground.sim.disk(ground.node), ground.last());
         for log in ground.logs().into_iter().filter(|path| *path >= last) {
             let bytes = disk.read_file(&log).expect("it is there").len();
             assert!(disk.overwrite(&log, 0, &vec![0; bytes]));
@@ -233,7 +233,7 @@ fn an_emptied_last_file_is_missed_without_the_mark() {
 #[test]
 fn an_emptied_mark_without_files_is_not_a_new_log() {
     let ground = Ground::new(End::Stopped);
-    let disk = ground.world.disk(ground.node);
+    let disk = ground.sim.disk(ground.node);
     assert!(ground.logs().into_iter().all(|log| disk.remove_file(log)));
     assert!(disk.truncate_file(REACHED, 0));
     let refused = ground.start();
@@ -244,7 +244,7 @@ fn an_emptied_mark_without_files_is_not_a_new_log() {
 fn a_damaged_mark_is_made_anew_and_a_foreign_one_refused() {
     for length in [4096, 100, 0] {
         let ground = Ground::new(End::Killed);
-        let disk = ground.world.disk(ground.node);
+        let disk = ground.sim.disk(ground.node);
         let whole = disk.read_file(REACHED).expect("it is there");
         assert!(disk.flip_bits(REACHED, 40, 1) && disk.truncate_file(REACHED, length));
         ground.is_whole();
@@ -254,8 +254,8 @@ fn a_damaged_mark_is_made_anew_and_a_foreign_one_refused() {
         ground.is_whole();
     }
     let ground = Ground::new(End::Killed);
-    let disk = ground.world.disk(ground.node);
-    let other = World::new(2, WorldOptions::default());
+    let disk = ground.sim.disk(ground.node);
+    let other = Simulation::new(2, SimOptions::default());
     let elsewhere = other.add_node("node", 1, |shard| async move {
         let dir = shard.create_dir("/data/wal").await.expect("a folder");
         let identity = chronik_wal::Identity { generation: 2, ..crate::common::identity() };
@@ -274,8 +274,8 @@ fn a_damaged_mark_is_made_anew_and_a_foreign_one_refused() {
 fn no_crash_looks_like_a_loss() {
     for operation in 1..120 {
         for kind in [CrashKind::Kill, CrashKind::PowerCut] {
-            let world = World::new(operation, WorldOptions::default());
-            let node = world.add_node("node", 1, move |shard| async move {
+            let sim = Simulation::new(operation, SimOptions::default());
+            let node = sim.add_node("node", 1, move |shard| async move {
                 let (wal, recovered) = open(&shard).await;
                 assert_eq!(recovered.report.damage, [], "{kind:?} at operation {operation}");
                 let known = recovered.replicas.get(&owner(1));
@@ -297,10 +297,10 @@ fn no_crash_looks_like_a_loss() {
                 wal.stop().await;
             });
             for _ in 0..4 {
-                let at = world.disk(node).operations() + operation;
-                world.crash_at_disk_operation(node, at, kind);
-                finish(&world, node);
-                world.restart(node);
+                let at = sim.disk(node).operations() + operation;
+                sim.crash_at_disk_operation(node, at, kind);
+                finish(&sim, node);
+                sim.restart(node);
             }
         }
     }

@@ -17,7 +17,7 @@ use chronik_wal::{
     Flush, GroupId, HardState, Identity, Index, Owner, Pressure, RecordRef, Recovered, ReplicaId,
     Term, Wal, WalError, WalOptions,
 };
-use rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 use rt::{Shard, ShardId};
 
 const DISK_BYTES: u64 = 1 << 30;
@@ -166,50 +166,50 @@ async fn flush(shard: Shard, wal: Wal, groups: Groups, job: Rc<Job>) {
     }
 }
 
-fn pick(world: &World, low: u64, high: u64) -> u64 {
-    low + world.random() % (high - low + 1)
+fn pick(sim: &Simulation, low: u64, high: u64) -> u64 {
+    low + sim.random() % (high - low + 1)
 }
 
-fn settings(world: &World) -> WalOptions {
+fn settings(sim: &Simulation) -> WalOptions {
     // Now and then of another order of magnitude: what lives fills many files then.
-    let file_bytes = pick(world, 16, 32) * 4096 * [1, 1, 4][world.random() as usize % 3];
+    let file_bytes = pick(sim, 16, 32) * 4096 * [1, 1, 4][sim.random() as usize % 3];
     WalOptions {
         file_bytes,
-        first_file_bytes: pick(world, 8, 16) * 4096,
-        budget_bytes: pick(world, 4, 8) * file_bytes,
+        first_file_bytes: pick(sim, 8, 16) * 4096,
+        budget_bytes: pick(sim, 4, 8) * file_bytes,
         frame_max_bytes: file_bytes / 2,
-        flush: if world.random().is_multiple_of(2) { Flush::Dsync } else { Flush::Fdatasync },
-        fill_ahead: !world.random().is_multiple_of(4),
+        flush: if sim.random().is_multiple_of(2) { Flush::Dsync } else { Flush::Fdatasync },
+        fill_ahead: !sim.random().is_multiple_of(4),
     }
 }
 
 /// Rounds of work with a crash or a full disk in them, then calm.
 fn run(seed: u64) -> Result<(), String> {
-    let options = WorldOptions { disk_bytes: DISK_BYTES, ..WorldOptions::default() };
-    let world = World::new(seed, options);
+    let options = SimOptions { disk_bytes: DISK_BYTES, ..SimOptions::default() };
+    let sim = Simulation::new(seed, options);
     let job = Rc::new(Job {
-        options: Cell::new(settings(&world)),
-        groups: pick(&world, 1, 8),
+        options: Cell::new(settings(&sim)),
+        groups: pick(&sim, 1, 8),
         disk_full: Cell::default(),
         taken_bytes: Cell::default(),
         refused: RefCell::default(),
     });
     let shared = Rc::clone(&job);
-    let id = world.add_node("node", 1, move |shard| node(shard, Rc::clone(&shared)));
-    for _ in 0..pick(&world, 2, 20) {
-        world.run_for(Duration::from_millis(pick(&world, 1, 2_500)));
-        match world.random() % 3 {
-            0 => fill_disk(&world, id, &job),
-            _ => crash(&world, id, &job),
+    let id = sim.add_node("node", 1, move |shard| node(shard, Rc::clone(&shared)));
+    for _ in 0..pick(&sim, 2, 20) {
+        sim.run_for(Duration::from_millis(pick(&sim, 1, 2_500)));
+        match sim.random() % 3 {
+            0 => fill_disk(&sim, id, &job),
+            _ => crash(&sim, id, &job),
         }
     }
-    if !world.is_running(id) {
-        world.restart(id);
+    if !sim.is_running(id) {
+        sim.restart(id);
     }
     let options = job.options.get();
     let goal = job.taken_bytes.get() + 3 * options.budget_bytes;
     let limit = Duration::from_secs(300);
-    if !world.run_until(|_| job.taken_bytes.get() >= goal, limit) {
+    if !sim.run_until(|_| job.taken_bytes.get() >= goal, limit) {
         let refused = job.refused.borrow();
         return Err(format!("data is refused for ever: {options:?} {refused}"));
     }
@@ -217,32 +217,32 @@ fn run(seed: u64) -> Result<(), String> {
 }
 
 /// Also of the next starts with other settings, both ways.
-fn crash(world: &World, id: NodeId, job: &Job) {
-    for _ in 0..pick(world, 1, 3) {
-        if world.random().is_multiple_of(3) {
-            job.options.set(settings(world));
+fn crash(sim: &Simulation, id: NodeId, job: &Job) {
+    for _ in 0..pick(sim, 1, 3) {
+        if sim.random().is_multiple_of(3) {
+            job.options.set(settings(sim));
         }
         let kind =
-            if world.random().is_multiple_of(2) { CrashKind::Kill } else { CrashKind::PowerCut };
-        world.crash(id, kind);
-        world.restart(id);
-        world.run_for(Duration::from_millis(pick(world, 0, 20)));
+            if sim.random().is_multiple_of(2) { CrashKind::Kill } else { CrashKind::PowerCut };
+        sim.crash(id, kind);
+        sim.restart(id);
+        sim.run_for(Duration::from_millis(pick(sim, 0, 20)));
     }
 }
 
-fn fill_disk(world: &World, id: NodeId, job: &Job) {
-    let space = world.disk(id).space();
+fn fill_disk(sim: &Simulation, id: NodeId, job: &Job) {
+    let space = sim.disk(id).space();
     let used = space.total_bytes - space.available_bytes;
     job.disk_full.set(true);
-    world.disk(id).set_capacity(used + pick(world, 0, 2 * job.options.get().file_bytes));
-    world.run_for(Duration::from_millis(pick(world, 1, 3_000)));
-    if world.random().is_multiple_of(3) {
-        crash(world, id, job);
+    sim.disk(id).set_capacity(used + pick(sim, 0, 2 * job.options.get().file_bytes));
+    sim.run_for(Duration::from_millis(pick(sim, 1, 3_000)));
+    if sim.random().is_multiple_of(3) {
+        crash(sim, id, job);
     }
     job.disk_full.set(false);
-    world.disk(id).set_capacity(DISK_BYTES);
-    if !world.is_running(id) {
-        world.restart(id);
+    sim.disk(id).set_capacity(DISK_BYTES);
+    if !sim.is_running(id) {
+        sim.restart(id);
     }
 }
 

@@ -69,7 +69,7 @@ struct Node {
     heard_ms: BTreeMap<usize, u64>,
 }
 
-struct World {
+struct Simulation {
     plan: Plan,
     random: Rng,
     now_ms: u64,
@@ -86,8 +86,8 @@ struct World {
     lost: Vec<(NodeId, u8)>,
 }
 
-impl World {
-    fn new(plan: Plan, seed: u64) -> World {
+impl Simulation {
+    fn new(plan: Plan, seed: u64) -> Simulation {
         let list: Vec<i32> = (1..=plan.nodes.into()).collect();
         let node = |(index, start_ms): (usize, &u64)| {
             let mut list = list.clone();
@@ -106,7 +106,7 @@ impl World {
                 heard_ms: BTreeMap::new(),
             }
         };
-        World {
+        Simulation {
             nodes: plan.start_ms.iter().enumerate().map(node).collect(),
             random: Rng::with_seed(seed),
             now_ms: 0,
@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    fn run(mut self) -> World {
+    fn run(mut self) -> Simulation {
         while self.now_ms < TROUBLED_MS {
             self.step();
             if self.plan.troubled && self.now_ms.is_multiple_of(100) {
@@ -383,7 +383,7 @@ impl World {
     }
 }
 
-impl World {
+impl Simulation {
     /// A node that is gone for good, or its disk, had taken part without a list, or nodes that are not listed have voted with
     /// different lists. Only an operator can know that there is no cluster.
     fn is_stuck(&self) -> bool {
@@ -451,9 +451,9 @@ fn random_histories_end_in_one_cluster() {
         let plan = random_plan(&mut Rng::with_seed(seed));
         let replay = format!("CHRONIK_FOUNDING_SEED={seed} replays this: {plan:?}");
         let run = std::panic::AssertUnwindSafe(|| {
-            let world = World::new(plan, seed).run();
-            world.check_end();
-            world.cluster.is_some_and(|cluster| cluster.members.len() < world.nodes.len())
+            let sim = Simulation::new(plan, seed).run();
+            sim.check_end();
+            sim.cluster.is_some_and(|cluster| cluster.members.len() < sim.nodes.len())
         });
         match std::panic::catch_unwind(run) {
             Ok(partial) => founded_in_trouble += u64::from(partial),
@@ -474,9 +474,9 @@ fn two_clusters_appear_if_silent_addresses_are_ignored() {
     let sound = Plan { nodes: 6, start_ms, troubled: true, guess: true, ..calm() };
     let broken = Plan { mutation: Some(Mutation::GapsIgnored), ..sound.clone() };
     let seeds = 0..RUNS as u64;
-    let splits = |seed: &u64| World::new(broken.clone(), *seed).run().is_split;
+    let splits = |seed: &u64| Simulation::new(broken.clone(), *seed).run().is_split;
     let seed = seeds.into_iter().find(splits).expect("a second cluster");
-    World::new(sound, seed).run().check_end();
+    Simulation::new(sound, seed).run().check_end();
 }
 
 /// Before and after each write of the whole founding, with a restart and without, with a list of peers and
@@ -484,36 +484,36 @@ fn two_clusters_appear_if_silent_addresses_are_ignored() {
 #[test]
 fn a_crash_at_any_write_leaves_one_cluster() {
     for calm in [calm(), Plan { guess: true, ..calm() }] {
-        let writes = World::new(calm.clone(), 1).run().writes;
+        let writes = Simulation::new(calm.clone(), 1).run().writes;
         assert!((6..20).contains(&writes), "{writes} writes");
         let crashes = (0..writes).flat_map(|at| [(at, Crash::Before), (at, Crash::After)]);
         for (crash, for_good) in crashes.flat_map(|crash| [(crash, false), (crash, true)]) {
             let plan = Plan { crash: Some(crash), for_good, ..calm.clone() };
-            let world = World::new(plan, 1).run();
-            let there = world.nodes.iter().filter(|node| node.machine.is_some()).count();
+            let sim = Simulation::new(plan, 1).run();
+            let there = sim.nodes.iter().filter(|node| node.machine.is_some()).count();
             assert_eq!(there, if for_good { 2 } else { 3 });
-            world.check_end();
+            sim.check_end();
         }
     }
 }
 
 #[test]
 fn a_calm_founding_takes_a_few_milliseconds_after_the_last_start() {
-    let mut world = World::new(calm(), 1);
-    while world.cluster.is_none() {
-        world.step();
+    let mut sim = Simulation::new(calm(), 1);
+    while sim.cluster.is_none() {
+        sim.step();
     }
-    assert!(world.now_ms < 520, "{} ms", world.now_ms);
-    assert_eq!(world.cluster.map(|cluster| cluster.members.len()), Some(3));
+    assert!(sim.now_ms < 520, "{} ms", sim.now_ms);
+    assert_eq!(sim.cluster.map(|cluster| cluster.members.len()), Some(3));
 }
 
 /// After a vote, majorities of the former and the new list need not meet.
 #[test]
 fn a_list_cannot_change_between_votes() {
     let crash = Some((1, Crash::After));
-    let world = World::new(Plan { crash, for_good: true, ..calm() }, 1).run();
-    let voter = world.nodes.iter().position(|node| node.machine.is_none()).expect("it crashed");
-    let stored = world.nodes[voter].disk.clone();
+    let sim = Simulation::new(Plan { crash, for_good: true, ..calm() }, 1).run();
+    let voter = sim.nodes.iter().position(|node| node.machine.is_none()).expect("it crashed");
+    let stored = sim.nodes[voter].disk.clone();
     let id = voter as i32 + 1;
     let changed = Founding::start(config(id, &[1, 2, 3, 4], 0, 9), stored.clone());
     assert!(matches!(changed, Err(StartError::OtherList { .. })), "{changed:?}");

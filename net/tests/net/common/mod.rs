@@ -1,4 +1,4 @@
-//! A service without a broker, behind real connections in a simulated world.
+//! A service without a broker, behind real connections in a simulation.
 //!
 //! `Produce` gets a response after `timeout_ms`, `Fetch` after `max_wait_ms`. The service records the
 //! start and end of every request, so that tests can check which ones overlapped.
@@ -137,7 +137,7 @@ impl Server {
     }
 }
 
-/// Runs a test in a simulated world, for some seeds.
+/// Runs a test in a simulation, for some seeds.
 pub fn serve<F, T>(limits: Limits, body: F)
 where
     F: Fn(Server) -> T + 'static,

@@ -234,17 +234,17 @@ impl<T> Inner<T> {
 
 #[cfg(test)]
 mod tests {
-    use rt::sim::{World, WorldOptions};
+    use rt::sim::{SimOptions, Simulation};
 
     use super::*;
 
     #[test]
     fn readers_without_room_get_their_turn() {
         const READERS: usize = 10;
-        let (world, served) =
-            (World::new(1, WorldOptions::default()), Rc::new(RefCell::new([0; READERS])));
+        let (sim, served) =
+            (Simulation::new(1, SimOptions::default()), Rc::new(RefCell::new([0; READERS])));
         let counts = served.clone();
-        world.add_node("node", 1, move |shard| {
+        sim.add_node("node", 1, move |shard| {
             let cache = Rc::new(Cache::new(&shard, 2 * PART_MIN_BYTES));
             let read = |reader: usize| {
                 let (cache, shard, counts) = (cache.clone(), shard.clone(), counts.clone());
@@ -267,7 +267,7 @@ mod tests {
             let readers = futures_util::future::join_all((0..READERS).map(read));
             async move { drop(readers.await) }
         });
-        world.run_for(Duration::from_secs(5));
+        sim.run_for(Duration::from_secs(5));
         // The room suffices for 21 parts each.
         assert!(served.borrow().iter().all(|parts| *parts >= 10), "{served:?}");
     }

@@ -359,8 +359,8 @@ fn a_replica_that_returns_keeps_its_files_when_its_predecessor_is_removed() {
 #[test]
 fn a_replica_that_returns_opens_while_its_predecessor_is_removed() {
     for seed in 0..100 {
-        let world = rt::sim::World::new(seed, rt::sim::WorldOptions::default());
-        let node = world.add_node("node", 1, |shard| async move {
+        let sim = rt::sim::Simulation::new(seed, rt::sim::SimOptions::default());
+        let node = sim.add_node("node", 1, |shard| async move {
             let bench = bench(shard.clone(), LogOptions::default()).await;
             let old = bench.open(0, small_segments()).await;
             old.batch(1, 5_000, 1);
@@ -375,8 +375,8 @@ fn a_replica_that_returns_opens_while_its_predecessor_is_removed() {
         });
         // The simulator lists a removed directory until its removal is durable, so a lookup must outlast a sync.
         let faults = rt::sim::DiskFaults { metadata_ns: (1_000, 50_000_000), ..Default::default() };
-        world.disk(node).set_faults(faults);
-        assert!(world.run_until(|world| !world.is_running(node), Duration::from_secs(60)));
+        sim.disk(node).set_faults(faults);
+        assert!(sim.run_until(|sim| !sim.is_running(node), Duration::from_secs(60)));
     }
 }
 
@@ -469,11 +469,11 @@ fn rounds_come_by_age_by_size_by_pressure_and_at_the_stop() {
 /// The log's next frame waits for all that the disk was given before it.
 #[test]
 fn the_disk_is_given_few_staged_batches_at_once() {
-    use rt::sim::{World, WorldOptions};
-    let world = World::new(1, WorldOptions { disk_bytes: 1 << 30, ..WorldOptions::default() });
+    use rt::sim::{SimOptions, Simulation};
+    let sim = Simulation::new(1, SimOptions { disk_bytes: 1 << 30, ..SimOptions::default() });
     let (staging, staged) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(0)));
     let told = (Rc::clone(&staging), Rc::clone(&staged));
-    let node = world.add_node("broker", 1, move |shard| {
+    let node = sim.add_node("broker", 1, move |shard| {
         let (staging, staged) = told.clone();
         async move {
             let bench = bench(shard.clone(), LogOptions::default()).await;
@@ -490,13 +490,13 @@ fn the_disk_is_given_few_staged_batches_at_once() {
             staged.set(together + alone);
         }
     });
-    assert!(world.run_until(|_| staging.get(), Duration::from_secs(60)));
-    let mut faults = world.disk(node).faults();
+    assert!(sim.run_until(|_| staging.get(), Duration::from_secs(60)));
+    let mut faults = sim.disk(node).faults();
     faults.slow_by_ns = 100_000_000;
-    world.disk(node).set_faults(faults);
-    let before = world.disk(node).operations();
-    world.run_for(Duration::from_millis(50));
-    assert_eq!(world.disk(node).operations() - before, 3, "writes begun");
-    assert!(world.run_until(|_| staged.get() > 0, Duration::from_secs(60)));
+    sim.disk(node).set_faults(faults);
+    let before = sim.disk(node).operations();
+    sim.run_for(Duration::from_millis(50));
+    assert_eq!(sim.disk(node).operations() - before, 3, "writes begun");
+    assert!(sim.run_until(|_| staged.get() > 0, Duration::from_secs(60)));
     assert_eq!(staged.get(), 6, "also one that is longer than all that may be under way");
 }

@@ -5,7 +5,7 @@
 //! the disk gives. Batches have one length, so that a stale one would pass every other check.
 
 use net::builder::BatchBuilder;
-use rt::sim::{assert_revealed, for_seeds, World, WorldOptions};
+use rt::sim::{assert_revealed, for_seeds, SimOptions, Simulation};
 use rt::Mutation;
 
 use super::compaction::{EAGER, NO_LIMITS};
@@ -176,9 +176,9 @@ async fn read_all(log: &PartitionLog, max_bytes: u64) -> Result<Vec<u8>, ReadErr
 }
 
 fn run(seed: u64, mutation: Option<Mutation>) {
-    let world = World::new(seed, WorldOptions::default());
-    mutation.inspect(|it| world.mutate(*it));
-    let node = world.add_node("node", 1, move |shard| async move {
+    let sim = Simulation::new(seed, SimOptions::default());
+    mutation.inspect(|it| sim.mutate(*it));
+    let node = sim.add_node("node", 1, move |shard| async move {
         let mut dice = Dice(shard.random());
         shard.common(|| CacheBudget::new([200 << 10, 64 << 20][dice.below(2) as usize]));
         let cache_bytes = dice.below(30_000);
@@ -200,7 +200,7 @@ fn run(seed: u64, mutation: Option<Mutation>) {
             filling.await;
         }
     });
-    assert!(world.run_until(|it| !it.is_running(node), std::time::Duration::from_secs(3600)));
+    assert!(sim.run_until(|it| !it.is_running(node), std::time::Duration::from_secs(3600)));
 }
 
 #[test]

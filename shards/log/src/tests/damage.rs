@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use rt::sim::{NodeId, World, WorldOptions};
+use rt::sim::{NodeId, SimOptions, Simulation};
 
 use super::*;
 use crate::segment::index::{encode_block, IndexEntry};
 
-/// A world whose node filled several segments; then the disk is tampered with, and after a
+/// A simulation whose node filled several segments; then the disk is tampered with, and after a
 /// restart `check` looks at the partition.
 fn tampered<F>(
-    tamper: impl FnOnce(&World, NodeId, &str),
+    tamper: impl FnOnce(&Simulation, NodeId, &str),
     check: impl Fn(Bench, Partition) -> F + 'static,
 ) where
     F: std::future::Future<Output = ()> + 'static,
@@ -23,18 +23,18 @@ fn tampered_in<F>(
     config: SegmentConfig,
     batches: i64,
     payload_bytes: usize,
-    tamper: impl FnOnce(&World, NodeId, &str),
+    tamper: impl FnOnce(&Simulation, NodeId, &str),
     check: impl Fn(Bench, Partition) -> F + 'static,
 ) where
     F: std::future::Future<Output = ()> + 'static,
 {
-    let world = World::new(77, WorldOptions::default());
+    let sim = Simulation::new(77, SimOptions::default());
     let durable: Rc<Durable> = Rc::default();
     let (life, done) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
     let check = Rc::new(check);
     let node = {
         let (durable, life, done) = (Rc::clone(&durable), Rc::clone(&life), Rc::clone(&done));
-        world.add_node("broker", 1, move |shard| {
+        sim.add_node("broker", 1, move |shard| {
             let (durable, done, check) = (Rc::clone(&durable), Rc::clone(&done), Rc::clone(&check));
             let config = config.clone();
             life.set(life.get() + 1);
@@ -55,12 +55,12 @@ fn tampered_in<F>(
             }
         })
     };
-    assert!(world.run_until(|_| done.get() == 1, Duration::from_secs(10)));
-    world.crash(node, rt::sim::CrashKind::PowerCut);
+    assert!(sim.run_until(|_| done.get() == 1, Duration::from_secs(10)));
+    sim.crash(node, rt::sim::CrashKind::PowerCut);
     let directory = format!("/data/topics/{}", identity(0).path());
-    tamper(&world, node, &directory);
-    world.restart(node);
-    assert!(world.run_until(|_| done.get() == 2, Duration::from_secs(10)));
+    tamper(&sim, node, &directory);
+    sim.restart(node);
+    assert!(sim.run_until(|_| done.get() == 2, Duration::from_secs(10)));
 }
 
 pub(super) fn damage_of(outcome: Result<(), ReadError>) -> (i64, Damage) {
@@ -82,9 +82,9 @@ fn a_flipped_bit_in_a_batch_is_refused_and_its_neighbours_are_served() {
         (15, Damage::Batch(BatchFault::Epoch { found: 4, expected: 5 })),
         (16, Damage::Batch(BatchFault::Magic(3))),
     ] {
-        let flip = move |world: &World, node, directory: &str| {
+        let flip = move |sim: &Simulation, node, directory: &str| {
             let file = format!("{directory}/00000000000000000000.log");
-            assert!(world.disk(node).flip_bits(&file, 5 * BATCH + at, 1));
+            assert!(sim.disk(node).flip_bits(&file, 5 * BATCH + at, 1));
         };
         tampered(flip, move |bench, partition| {
             let fault = fault.clone();
@@ -103,8 +103,8 @@ fn a_flipped_bit_in_a_batch_is_refused_and_its_neighbours_are_served() {
 #[test]
 fn a_lost_or_damaged_index_is_rebuilt() {
     let name = "00000000000000000000.index";
-    let flip = move |world: &World, node, directory: &str| {
-        assert!(world.disk(node).flip_bits(format!("{directory}/{name}"), 60, 8));
+    let flip = move |sim: &Simulation, node, directory: &str| {
+        assert!(sim.disk(node).flip_bits(format!("{directory}/{name}"), 60, 8));
     };
     tampered(flip, |bench, partition| async move {
         partition.check_from(Offset(30), 4_000).await.expect("rebuilt");
@@ -112,8 +112,8 @@ fn a_lost_or_damaged_index_is_rebuilt() {
         partition.check_from(Offset(31), 4_000).await.expect("from the new index");
         assert_eq!(bench.context.stats().index_rebuilds, 1);
     });
-    let lose = move |world: &World, node, directory: &str| {
-        assert!(world.disk(node).remove_file(format!("{directory}/{name}")));
+    let lose = move |sim: &Simulation, node, directory: &str| {
+        assert!(sim.disk(node).remove_file(format!("{directory}/{name}")));
     };
     tampered(lose, |_, partition| async move {
         partition.check_from(Offset(30), 4_000).await.expect("searched without");
@@ -122,9 +122,9 @@ fn a_lost_or_damaged_index_is_rebuilt() {
 
 #[test]
 fn a_bad_sector_is_damage_of_its_batches_only() {
-    let spoil = |world: &World, node, directory: &str| {
+    let spoil = |sim: &Simulation, node, directory: &str| {
         let file = format!("{directory}/00000000000000000000.log");
-        assert!(world.disk(node).spoil_sectors(&file, 3 * 4096, 1));
+        assert!(sim.disk(node).spoil_sectors(&file, 3 * 4096, 1));
     };
     tampered(spoil, |_, partition| async move {
         // Batches have two offsets and 1,561 bytes, so the eighth one reaches into that block.
@@ -137,9 +137,9 @@ fn a_bad_sector_is_damage_of_its_batches_only() {
 /// All index files have bad sectors. Those of the closed and the active segment are each rebuilt once.
 #[test]
 fn an_unreadable_index_is_rebuilt_once() {
-    let spoil = |world: &World, node, directory: &str| {
+    let spoil = |sim: &Simulation, node, directory: &str| {
         let names = (0..1200).map(|base| format!("{directory}/{base:020}.index"));
-        assert_eq!(names.filter(|name| world.disk(node).spoil_file(name)).count(), 2);
+        assert_eq!(names.filter(|name| sim.disk(node).spoil_file(name)).count(), 2);
     };
     let config = SegmentConfig { segment_bytes: 2 << 20, ..SegmentConfig::default() };
     tampered_in(config, 600, 6_000, spoil, |bench, partition| async move {
@@ -153,7 +153,7 @@ fn an_unreadable_index_is_rebuilt_once() {
 #[test]
 fn an_index_that_leads_astray_is_not_believed() {
     // A valid block of another history: its checksum holds, its promises do not.
-    let replace = |world: &World, node, directory: &str| {
+    let replace = |sim: &Simulation, node, directory: &str| {
         let wrong = IndexEntry {
             offset: Offset(4),
             position: Position(100),
@@ -162,7 +162,7 @@ fn an_index_that_leads_astray_is_not_believed() {
         };
         let block = encode_block(Offset(0), 0, &[wrong]);
         let path = format!("{directory}/00000000000000000000.index");
-        assert!(world.disk(node).overwrite(&path, 0, &block));
+        assert!(sim.disk(node).overwrite(&path, 0, &block));
     };
     tampered(replace, |bench, partition| async move {
         partition.check_from(Offset(30), 4_000).await.expect("rebuilt");
@@ -173,17 +173,17 @@ fn an_index_that_leads_astray_is_not_believed() {
 
 #[test]
 fn a_missing_or_short_segment_is_damage() {
-    let remove = |world: &World, node, directory: &str| {
-        assert!(world.disk(node).remove_file(format!("{directory}/00000000000000000000.log")));
+    let remove = |sim: &Simulation, node, directory: &str| {
+        assert!(sim.disk(node).remove_file(format!("{directory}/00000000000000000000.log")));
     };
     tampered(remove, |_, partition| async move {
         let (offset, fault) = damage_of(partition.check_from(Offset(3), 4_000).await);
         assert_eq!((offset, fault), (3, Damage::Missing));
         partition.check_from(Offset(60), 4_000).await.expect("the others are served");
     });
-    let cut = |world: &World, node, directory: &str| {
+    let cut = |sim: &Simulation, node, directory: &str| {
         let file = format!("{directory}/00000000000000000000.log");
-        assert!(world.disk(node).truncate_file(&file, 10_000));
+        assert!(sim.disk(node).truncate_file(&file, 10_000));
     };
     tampered(cut, |_, partition| async move {
         partition.check_from(Offset(0), 4_000).await.expect_err("cut");
@@ -199,8 +199,8 @@ fn a_segment_gone_from_among_others_is_damage() {
     for remove in [true, false] {
         let gone = Rc::new(Cell::new(0));
         let told = Rc::clone(&gone);
-        let spoil = move |world: &World, node, directory: &str| {
-            let files = world.disk(node).files();
+        let spoil = move |sim: &Simulation, node, directory: &str| {
+            let files = sim.disk(node).files();
             let logs = files.iter().filter(|path| {
                 path.starts_with(directory) && path.extension().is_some_and(|end| end == "log")
             });
@@ -211,8 +211,8 @@ fn a_segment_gone_from_among_others_is_damage() {
             let second = second.expect("several segments");
             told.set(base_of(second));
             assert!(match remove {
-                true => world.disk(node).remove_file(second),
-                false => world.disk(node).truncate_file(second, 0),
+                true => sim.disk(node).remove_file(second),
+                false => sim.disk(node).truncate_file(second, 0),
             });
         };
         tampered(spoil, move |_, partition| {
@@ -237,8 +237,8 @@ fn a_segment_gone_from_among_others_is_damage() {
 #[test]
 fn a_last_batch_that_ends_elsewhere_is_damage() {
     for records in [1, 3] {
-        let replace = move |world: &World, node, directory: &str| {
-            let disk = world.disk(node);
+        let replace = move |sim: &Simulation, node, directory: &str| {
+            let disk = sim.disk(node);
             let other = batch(48, records, FIRST_TERM.0 as i32, 1_000, &[7; 1_500]);
             assert_eq!(other.len() as u64, BATCH);
             let segment = format!("{directory}/00000000000000000000");
@@ -264,12 +264,12 @@ fn base_of(path: &std::path::Path) -> i64 {
 
 #[test]
 fn a_full_disk_is_waited_out_and_nothing_is_lost() {
-    let world = World::new(5, WorldOptions { disk_bytes: 200_000, ..WorldOptions::default() });
+    let sim = Simulation::new(5, SimOptions { disk_bytes: 200_000, ..SimOptions::default() });
     let (durable, done): (Rc<Durable>, _) = (Rc::default(), Rc::new(Cell::new(false)));
     let seen_full = Rc::new(Cell::new(false));
     let node = {
         let (done, seen_full) = (Rc::clone(&done), Rc::clone(&seen_full));
-        world.add_node("broker", 1, move |shard| {
+        sim.add_node("broker", 1, move |shard| {
             let (durable, done, seen_full) =
                 (Rc::clone(&durable), Rc::clone(&done), Rc::clone(&seen_full));
             async move {
@@ -301,9 +301,9 @@ fn a_full_disk_is_waited_out_and_nothing_is_lost() {
             }
         })
     };
-    assert!(world.run_until(|_| seen_full.get(), Duration::from_secs(60)));
-    world.disk(node).set_capacity(16 << 20);
-    assert!(world.run_until(|_| done.get(), Duration::from_secs(60)));
+    assert!(sim.run_until(|_| seen_full.get(), Duration::from_secs(60)));
+    sim.disk(node).set_capacity(16 << 20);
+    assert!(sim.run_until(|_| done.get(), Duration::from_secs(60)));
 }
 
 /// The disk has no space for what a partition has yet to write. What retention gives up goes all the
@@ -311,10 +311,10 @@ fn a_full_disk_is_waited_out_and_nothing_is_lost() {
 #[test]
 fn retention_frees_a_disk_without_any_space() {
     for (spare_bytes, start, left) in [(0, 90, vec![75]), (45_000, 140, vec![])] {
-        let world = World::new(5, WorldOptions::default());
+        let sim = Simulation::new(5, SimOptions::default());
         let (durable, step): (Rc<Durable>, Rc<Cell<u32>>) = Default::default();
         let told = Rc::clone(&step);
-        let node = world.add_node("broker", 1, move |shard| {
+        let node = sim.add_node("broker", 1, move |shard| {
             let (durable, step) = (Rc::clone(&durable), Rc::clone(&told));
             async move {
                 let bench = Bench::start(shard.clone(), durable, LogOptions::default()).await;
@@ -342,17 +342,17 @@ fn retention_frees_a_disk_without_any_space() {
                 step.set(4);
             }
         });
-        assert!(world.run_until(|_| step.get() == 1, Duration::from_secs(10)));
-        let space = world.disk(node).space();
-        world.disk(node).set_capacity(space.total_bytes - space.available_bytes + spare_bytes);
+        assert!(sim.run_until(|_| step.get() == 1, Duration::from_secs(10)));
+        let space = sim.disk(node).space();
+        sim.disk(node).set_capacity(space.total_bytes - space.available_bytes + spare_bytes);
         step.set(2);
-        assert!(world.run_until(|_| step.get() == 3, Duration::from_secs(10)));
-        let files = world.disk(node).files();
+        assert!(sim.run_until(|_| step.get() == 3, Duration::from_secs(10)));
+        let files = sim.disk(node).files();
         let logs = files.iter().filter(|path| path.extension().is_some_and(|end| end == "log"));
         assert_eq!(logs.map(|path| base_of(path)).collect::<Vec<_>>(), left);
-        world.crash(node, rt::sim::CrashKind::PowerCut);
-        world.restart(node);
-        assert!(world.run_until(|_| step.get() == 4, Duration::from_secs(10)));
+        sim.crash(node, rt::sim::CrashKind::PowerCut);
+        sim.restart(node);
+        assert!(sim.run_until(|_| step.get() == 4, Duration::from_secs(10)));
     }
 }
 
@@ -362,11 +362,11 @@ fn retention_frees_a_disk_without_any_space() {
 fn what_a_full_disk_has_not_synced_is_written_again() {
     const ENOSPC: i32 = 28;
     for (seed, stages) in (0..6).map(|seed| (seed, seed % 2 == 0)) {
-        let world = World::new(seed, WorldOptions::default());
+        let sim = Simulation::new(seed, SimOptions::default());
         let (durable, lives, done): (Rc<Durable>, Rc<Cell<u64>>, Rc<Cell<u64>>) =
             Default::default();
         let (kept, ended) = (Rc::clone(&durable), Rc::clone(&done));
-        let node = world.add_node("broker", 1, move |shard| {
+        let node = sim.add_node("broker", 1, move |shard| {
             let (durable, done) = (Rc::clone(&kept), Rc::clone(&ended));
             let life = lives.replace(lives.get() + 1);
             async move {
@@ -396,16 +396,16 @@ fn what_a_full_disk_has_not_synced_is_written_again() {
             }
         });
         for round in 0..40 {
-            world.run_for(Duration::from_millis(10 + 37 * round));
-            let faults = world.disk(node).faults();
+            sim.run_for(Duration::from_millis(10 + 37 * round));
+            let faults = sim.disk(node).faults();
             let fail_next_sync = Some(ENOSPC);
-            world.disk(node).set_faults(rt::sim::DiskFaults { fail_next_sync, ..faults });
+            sim.disk(node).set_faults(rt::sim::DiskFaults { fail_next_sync, ..faults });
         }
-        assert!(world.run_until(|_| done.get() == 1, Duration::from_secs(120)), "seed {seed}");
+        assert!(sim.run_until(|_| done.get() == 1, Duration::from_secs(120)), "seed {seed}");
         assert_eq!(durable.staged.get() > 20, stages, "{} staged", durable.staged.get());
-        world.crash(node, rt::sim::CrashKind::PowerCut);
-        world.restart(node);
-        assert!(world.run_until(|_| done.get() == 2, Duration::from_secs(60)), "seed {seed}");
+        sim.crash(node, rt::sim::CrashKind::PowerCut);
+        sim.restart(node);
+        assert!(sim.run_until(|_| done.get() == 2, Duration::from_secs(60)), "seed {seed}");
     }
 }
 
@@ -413,10 +413,10 @@ fn what_a_full_disk_has_not_synced_is_written_again() {
 #[test]
 fn no_room_is_made_for_staging_on_a_disk_that_is_short() {
     for (disk_bytes, is_short) in [(64 << 20, true), (256 << 20, false)] {
-        let world = World::new(5, WorldOptions { disk_bytes, ..WorldOptions::default() });
+        let sim = Simulation::new(5, SimOptions { disk_bytes, ..SimOptions::default() });
         let staged = Rc::new(Cell::new(None));
         let told = Rc::clone(&staged);
-        let node = world.add_node("broker", 1, move |shard| {
+        let node = sim.add_node("broker", 1, move |shard| {
             let staged = Rc::clone(&told);
             async move {
                 let options = LogOptions { staged_min_bytes: 5_000, ..LogOptions::default() };
@@ -431,9 +431,9 @@ fn no_room_is_made_for_staging_on_a_disk_that_is_short() {
                 staged.set(Some(count));
             }
         });
-        assert!(world.run_until(|_| staged.get().is_some(), Duration::from_secs(60)));
+        assert!(sim.run_until(|_| staged.get().is_some(), Duration::from_secs(60)));
         assert_eq!(staged.get() == Some(0), is_short, "{:?} of 10 batches", staged.get());
-        let space = world.disk(node).space();
+        let space = sim.disk(node).space();
         let used = space.total_bytes - space.available_bytes;
         assert!(!is_short || used < 1 << 20, "{used} bytes of a disk that is short");
     }
@@ -442,13 +442,13 @@ fn no_room_is_made_for_staging_on_a_disk_that_is_short() {
 #[test]
 fn a_failed_write_or_sync_poisons() {
     for (write, sync) in [(Some(libc_eio()), None), (None, Some(libc_eio()))] {
-        let world = World::new(6, WorldOptions::default());
+        let sim = Simulation::new(6, SimOptions::default());
         let durable: Rc<Durable> = Rc::default();
         let kept = Rc::clone(&durable);
         let (ready, outcome) = (Rc::new(Cell::new(false)), Rc::new(RefCell::new(None)));
         let node = {
             let (ready, outcome) = (Rc::clone(&ready), Rc::clone(&outcome));
-            world.add_node("broker", 1, move |shard| {
+            sim.add_node("broker", 1, move |shard| {
                 let (durable, ready, outcome) =
                     (Rc::clone(&durable), Rc::clone(&ready), Rc::clone(&outcome));
                 async move {
@@ -461,14 +461,14 @@ fn a_failed_write_or_sync_poisons() {
                 }
             })
         };
-        assert!(world.run_until(|_| ready.get(), Duration::from_secs(1)));
-        let faults = world.disk(node).faults();
-        world.disk(node).set_faults(rt::sim::DiskFaults {
+        assert!(sim.run_until(|_| ready.get(), Duration::from_secs(1)));
+        let faults = sim.disk(node).faults();
+        sim.disk(node).set_faults(rt::sim::DiskFaults {
             fail_next_write: write,
             fail_next_sync: sync,
             ..faults
         });
-        assert!(world.run_until(|_| outcome.borrow().is_some(), Duration::from_secs(5)));
+        assert!(sim.run_until(|_| outcome.borrow().is_some(), Duration::from_secs(5)));
         let outcome = outcome.borrow_mut().take();
         assert!(matches!(outcome, Some(Err(FlushError::Poisoned(_)))), "{outcome:?}");
         assert!(kept.checkpoints.borrow().is_empty(), "no checkpoint after a failure");

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
-use rt::sim::{CrashKind, DiskFaults, World};
+use rt::sim::{CrashKind, DiskFaults, Simulation};
 use rt::Mutation;
 
 use super::*;
@@ -228,8 +228,8 @@ fn filling_resumes_after_a_flipped_bit(is_deleted: bool) {
 
 #[test]
 fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
-    let world = World::new(1, Default::default());
-    let node = world.add_node("node", 1, |shard| async move {
+    let sim = Simulation::new(1, Default::default());
+    let node = sim.add_node("node", 1, |shard| async move {
         let (Bench { context, .. }, partition) = with_holes(&shard).await;
         let data = shard.create_dir("/data").await.unwrap();
         let ballast =
@@ -242,17 +242,17 @@ fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
         assert!(context.fill_holes(&logs, 1.0).await);
         assert_ne!(holes.first(), oldest);
     });
-    world.disk(node).set_capacity(2 << 20);
-    assert!(world.run_until(|it| !it.is_running(node), Duration::from_secs(60)));
+    sim.disk(node).set_capacity(2 << 20);
+    assert!(sim.run_until(|it| !it.is_running(node), Duration::from_secs(60)));
 }
 
 #[test]
 fn every_failed_write_or_sync_of_keeping_and_filling_stops_the_broker() {
     let is_met = |step: u64, fault: DiskFaults| {
-        let world = World::new(1, Default::default());
+        let sim = Simulation::new(1, Default::default());
         let (has_begun, stops) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(true)));
         let flags = (has_begun.clone(), stops.clone());
-        let node = world.add_node("node", 1, move |shard| {
+        let node = sim.add_node("node", 1, move |shard| {
             let (has_begun, stops) = flags.clone();
             async move {
                 let bench = Bench::start(shard, Rc::default(), LogOptions::default()).await;
@@ -269,10 +269,10 @@ fn every_failed_write_or_sync_of_keeping_and_filling_stops_the_broker() {
                 }
             }
         });
-        let (disk, limit) = (world.disk(node), Duration::from_secs(60));
-        world.run_until(|_| has_begun.get() && disk.operations() >= step, limit);
+        let (disk, limit) = (sim.disk(node), Duration::from_secs(60));
+        sim.run_until(|_| has_begun.get() && disk.operations() >= step, limit);
         disk.set_faults(fault);
-        assert!(world.run_until(|it| !it.is_running(node), limit));
+        assert!(sim.run_until(|it| !it.is_running(node), limit));
         let is_met = disk.faults().fail_next_write.or(disk.faults().fail_next_sync).is_none();
         assert_eq!(stops.get(), is_met, "after {step} operations");
         is_met
@@ -301,17 +301,16 @@ async fn keep_then_fill(shard: Shard, durable: Rc<Durable>) {
 
 fn crash_at_every_step(seed: u64, mutation: Option<Mutation>) {
     let run = |step: u64| {
-        let world = World::new(seed << 32 | step, Default::default());
-        mutation.inspect(|it| world.mutate(*it));
+        let sim = Simulation::new(seed << 32 | step, Default::default());
+        mutation.inspect(|it| sim.mutate(*it));
         let durable = Rc::<Durable>::default();
-        let node = world.add_node("node", 1, move |shard| keep_then_fill(shard, durable.clone()));
-        let finish =
-            || assert!(world.run_until(|it| !it.is_running(node), Duration::from_secs(60)));
+        let node = sim.add_node("node", 1, move |shard| keep_then_fill(shard, durable.clone()));
+        let finish = || assert!(sim.run_until(|it| !it.is_running(node), Duration::from_secs(60)));
         let kind = if seed % 4 == 3 { CrashKind::Kill } else { CrashKind::PowerCut };
-        world.crash_at_disk_operation(node, step, kind);
+        sim.crash_at_disk_operation(node, step, kind);
         finish();
-        let steps = world.disk(node).operations();
-        world.restart(node);
+        let steps = sim.disk(node).operations();
+        sim.restart(node);
         finish();
         steps
     };

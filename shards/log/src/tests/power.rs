@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind, World, WorldOptions};
+use rt::sim::{for_seeds, CrashKind, SimOptions, Simulation};
 use rt::Mutation;
 
 use super::*;
 
 const PARTITIONS: i32 = 3;
 
-/// A small generator of the test's own, so that its choices do not shift the world's.
+/// A small generator of the test's own, so that its choices do not shift the simulation's.
 pub(super) struct Dice(pub u64);
 
 impl Dice {
@@ -118,14 +118,14 @@ async fn broker(
 }
 
 /// Every checkpoint's sealed bytes, straight from the disk, are those that were committed.
-fn check_sealed(world: &World, node: rt::sim::NodeId, durable: &Rc<Durable>) {
+fn check_sealed(sim: &Simulation, node: rt::sim::NodeId, durable: &Rc<Durable>) {
     for checkpoint in durable.checkpoints.borrow().values() {
         let identity = checkpoint.identity;
         let log = LogCheckpoint::decode(&checkpoint.bytes, Some(&identity)).expect("valid");
         let Some(active) = log.active else { continue };
         let base = active.base_offset;
         let path = format!("/data/topics/{}/{:020}.log", identity.path(), base.0);
-        let found = world.disk(node).read_file(&path).expect("the active segment is there");
+        let found = sim.disk(node).read_file(&path).expect("the active segment is there");
         let entries = durable.entries.borrow();
         let expected: Vec<u8> = entries[&identity.owner]
             .iter()
@@ -143,9 +143,9 @@ fn check_sealed(world: &World, node: rt::sim::NodeId, durable: &Rc<Durable>) {
 
 /// Returns how many batches were staged.
 fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
-    let world = World::new(seed, WorldOptions::default());
+    let sim = Simulation::new(seed, SimOptions::default());
     if let Some(mutation) = mutation {
-        world.mutate(mutation);
+        sim.mutate(mutation);
     }
     let keeps = seed % 2 == 1;
     let mut dice = Dice(seed ^ 0x5eed);
@@ -157,36 +157,36 @@ fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
             broker(shard, Rc::clone(&durable), Rc::clone(&starts), Rc::clone(&lives), keeps)
         }
     };
-    let node = world.add_node("broker", 1, main);
-    let roomy = world.disk(node).space().total_bytes;
+    let node = sim.add_node("broker", 1, main);
+    let roomy = sim.disk(node).space().total_bytes;
     for life in 0..12 {
         let mut limit = Duration::from_secs(3);
         if life % 4 == 2 {
-            let space = world.disk(node).space();
+            let space = sim.disk(node).space();
             let used = space.total_bytes - space.available_bytes;
-            world.disk(node).set_capacity(used + 10_000 * seed.min(9));
+            sim.disk(node).set_capacity(used + 10_000 * seed.min(9));
             // It writes little, and everything that is committed stays in memory.
             limit = Duration::from_millis(60);
         }
         let kind = if dice.below(3) == 0 { CrashKind::Kill } else { CrashKind::PowerCut };
-        let operation = world.disk(node).operations() + 1 + dice.below(300);
-        world.crash_at_disk_operation(node, operation, kind);
-        if !world.run_until(|w| !w.is_running(node), limit) {
-            world.crash(node, kind);
+        let operation = sim.disk(node).operations() + 1 + dice.below(300);
+        sim.crash_at_disk_operation(node, operation, kind);
+        if !sim.run_until(|w| !w.is_running(node), limit) {
+            sim.crash(node, kind);
         }
         if !keeps {
-            check_sealed(&world, node, &durable);
+            check_sealed(&sim, node, &durable);
         }
-        world.disk(node).set_capacity(roomy);
-        world.restart(node);
+        sim.disk(node).set_capacity(roomy);
+        sim.restart(node);
     }
-    world.run_for(Duration::from_millis(if keeps { 50 } else { 300 }));
-    assert!(world.is_running(node));
+    sim.run_for(Duration::from_millis(if keeps { 50 } else { 300 }));
+    assert!(sim.is_running(node));
     assert_eq!(lives.get(), 13);
     // Nothing stands in the way of a round, though it may have to wait until all is read again.
     let flushed = || durable.checkpoints.borrow().len() == PARTITIONS as usize;
-    assert!(world.run_until(|_| flushed(), Duration::from_secs(30)), "rounds take place");
-    assert!(world.is_running(node));
+    assert!(sim.run_until(|_| flushed(), Duration::from_secs(30)), "rounds take place");
+    assert!(sim.is_running(node));
     durable.staged.get()
 }
 
@@ -218,22 +218,22 @@ async fn first_flush(shard: Shard, durable: Rc<Durable>, done: Rc<Cell<bool>>) {
 fn a_directory_that_a_killed_process_made_is_there_after_a_power_cut() {
     let mut lives = 1;
     for seed in 0..200 {
-        let world = World::new(seed, WorldOptions::default());
+        let sim = Simulation::new(seed, SimOptions::default());
         let (durable, done): (Rc<Durable>, Rc<Cell<bool>>) = Default::default();
         let (known, switch) = (Rc::clone(&durable), Rc::clone(&done));
         let main = move |shard| first_flush(shard, Rc::clone(&known), Rc::clone(&switch));
-        let node = world.add_node("broker", 1, main);
-        let operation = world.disk(node).operations() + 1 + seed % 20;
-        world.crash_at_disk_operation(node, operation, CrashKind::Kill);
-        world.run_until(|w| !w.is_running(node) || done.get(), Duration::from_secs(3));
-        if !world.is_running(node) {
+        let node = sim.add_node("broker", 1, main);
+        let operation = sim.disk(node).operations() + 1 + seed % 20;
+        sim.crash_at_disk_operation(node, operation, CrashKind::Kill);
+        sim.run_until(|w| !w.is_running(node) || done.get(), Duration::from_secs(3));
+        if !sim.is_running(node) {
             lives += 1;
-            world.restart(node);
-            world.run_until(|_| done.get(), Duration::from_secs(3));
+            sim.restart(node);
+            sim.run_until(|_| done.get(), Duration::from_secs(3));
         }
         assert!(done.get(), "seed {seed}: the batch is flushed");
-        world.crash(node, CrashKind::PowerCut);
-        check_sealed(&world, node, &durable);
+        sim.crash(node, CrashKind::PowerCut);
+        check_sealed(&sim, node, &durable);
     }
     assert!(lives > 50, "{lives} were killed before they had flushed");
 }

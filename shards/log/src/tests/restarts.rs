@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 
 use super::*;
 
@@ -14,7 +14,7 @@ type Life = Box<dyn FnOnce(Bench, Partition) -> Local<'static, ()>>;
 
 /// A node with one partition, whose active segment has [`BATCHES`] batches of one record.
 struct Node {
-    world: World,
+    sim: Simulation,
     id: NodeId,
     life: Rc<RefCell<Option<Life>>>,
     is_done: Rc<Cell<bool>>,
@@ -22,10 +22,10 @@ struct Node {
 
 impl Node {
     fn filled() -> Node {
-        let (world, durable) = (World::new(3, WorldOptions::default()), Rc::<Durable>::default());
+        let (sim, durable) = (Simulation::new(3, SimOptions::default()), Rc::<Durable>::default());
         let (life, is_done) = (Rc::<RefCell<Option<Life>>>::default(), Rc::new(Cell::new(false)));
         let (next, done) = (life.clone(), is_done.clone());
-        let id = world.add_node("broker", 1, move |shard| {
+        let id = sim.add_node("broker", 1, move |shard| {
             let (durable, next, done) = (durable.clone(), next.clone(), done.clone());
             async move {
                 let options = LogOptions { cache_bytes: 0, ..LogOptions::default() };
@@ -36,30 +36,30 @@ impl Node {
                 std::future::pending::<()>().await;
             }
         });
-        let node = Node { world, id, life, is_done };
+        let node = Node { sim, id, life, is_done };
         node.run(async |bench, partition| append(&bench, &partition, BATCHES).await);
         node
     }
 
     /// Runs the node until `life` ends, and kills it. Returns the bytes that it has read.
     fn run(&self, life: impl AsyncFnOnce(Bench, Partition) + 'static) -> u64 {
-        let before = self.world.disk(self.id).read_bytes();
+        let before = self.sim.disk(self.id).read_bytes();
         let life: Life =
             Box::new(|bench, partition| Box::pin(async move { life(bench, partition).await }));
         self.life.replace(Some(life));
-        if !self.world.is_running(self.id) {
-            self.world.restart(self.id);
+        if !self.sim.is_running(self.id) {
+            self.sim.restart(self.id);
         }
-        assert!(self.world.run_until(|_| self.is_done.get(), Duration::from_secs(60)));
+        assert!(self.sim.run_until(|_| self.is_done.get(), Duration::from_secs(60)));
         self.is_done.set(false);
-        self.world.crash(self.id, CrashKind::Kill);
-        self.world.disk(self.id).read_bytes() - before
+        self.sim.crash(self.id, CrashKind::Kill);
+        self.sim.disk(self.id).read_bytes() - before
     }
 
     /// Leaves only the full block of the index, as earlier releases do.
     fn lose_last_index_block(&self) {
         let path = format!("/data/topics/{}/{:020}.index", identity(0).path(), 0);
-        assert!(self.world.disk(self.id).truncate_file(path, 4096));
+        assert!(self.sim.disk(self.id).truncate_file(path, 4096));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 
 use super::damage::damage_of;
 use super::*;
@@ -22,7 +22,7 @@ type Life = Box<dyn FnOnce(Bench) -> Local<'static, ()>>;
 
 /// A node whose partitions differ in nothing but what their records say.
 struct Twins {
-    world: World,
+    sim: Simulation,
     node: NodeId,
     next: Rc<RefCell<Option<Life>>>,
     ended: Rc<Cell<bool>>,
@@ -44,11 +44,11 @@ impl Twins {
     }
 
     fn begun<F: Future<Output = ()> + 'static>(life: impl FnOnce(Bench) -> F + 'static) -> Twins {
-        let world = World::new(78, WorldOptions::default());
+        let sim = Simulation::new(78, SimOptions::default());
         let (next, ended) = (Rc::<RefCell<Option<Life>>>::default(), Rc::new(Cell::new(false)));
         let (durable, lives, over): (Rc<Durable>, _, _) =
             (Rc::default(), Rc::clone(&next), Rc::clone(&ended));
-        let node = world.add_node("broker", 1, move |shard| {
+        let node = sim.add_node("broker", 1, move |shard| {
             let (durable, over) = (Rc::clone(&durable), Rc::clone(&over));
             let life = lives.borrow_mut().take();
             async move {
@@ -58,7 +58,7 @@ impl Twins {
                 over.set(true);
             }
         });
-        let twins = Twins { world, node, next, ended };
+        let twins = Twins { sim, node, next, ended };
         twins.live(life);
         twins
     }
@@ -67,9 +67,9 @@ impl Twins {
     fn live<F: Future<Output = ()> + 'static>(&self, life: impl FnOnce(Bench) -> F + 'static) {
         *self.next.borrow_mut() = Some(Box::new(move |bench| Box::pin(life(bench))));
         self.ended.set(false);
-        self.world.crash(self.node, CrashKind::PowerCut);
-        self.world.restart(self.node);
-        assert!(self.world.run_until(|_| self.ended.get(), Duration::from_secs(10)));
+        self.sim.crash(self.node, CrashKind::PowerCut);
+        self.sim.restart(self.node);
+        assert!(self.sim.run_until(|_| self.ended.get(), Duration::from_secs(10)));
     }
 
     fn path(&self, number: i32, base: i64, suffix: &str) -> String {
@@ -77,14 +77,14 @@ impl Twins {
     }
 
     fn contents(&self, path: &str) -> Vec<u8> {
-        self.world.disk(self.node).read_file(path).expect("it is there")
+        self.sim.disk(self.node).read_file(path).expect("it is there")
     }
 
     fn exchange(&self, numbers: [i32; 2], base: i64, suffix: &str) {
         let paths = numbers.map(|number| self.path(number, base, suffix));
         let [first, second] = [0, 1].map(|at| self.contents(&paths[at]));
         assert!(first != second, "they are of different partitions");
-        let disk = self.world.disk(self.node);
+        let disk = self.sim.disk(self.node);
         assert!(disk.write_file(&paths[0], &second) && disk.write_file(&paths[1], &first));
     }
 }
@@ -138,7 +138,7 @@ fn a_closed_segment_of_another_partition_is_refused_until_it_is_put_back() {
 fn a_closed_segment_that_was_overwritten_with_another_is_refused() {
     let twins = Twins::filled();
     let other = twins.contents(&twins.path(1, CLOSED, "log"));
-    assert!(twins.world.disk(twins.node).write_file(twins.path(0, CLOSED, "log"), &other));
+    assert!(twins.sim.disk(twins.node).write_file(twins.path(0, CLOSED, "log"), &other));
     twins.live(|bench| async move {
         is_refused(&bench, 0, is_foreign).await;
         is_whole(&bench, 1).await;
@@ -153,7 +153,7 @@ fn the_map_of_another_partition_or_segment_is_refused() {
         twins.exchange([0, 1], CLOSED, suffix);
     }
     let map = twins.contents(&twins.path(2, CLOSED + 50, "map"));
-    assert!(twins.world.disk(twins.node).write_file(twins.path(2, CLOSED, "map"), &map));
+    assert!(twins.sim.disk(twins.node).write_file(twins.path(2, CLOSED, "map"), &map));
     twins.live(|bench| async move {
         let says = |text: &str| {
             let text = text.to_owned();
@@ -170,7 +170,7 @@ fn the_map_of_another_partition_or_segment_is_refused() {
 #[test]
 fn without_its_map_a_segment_is_read_all_the_same() {
     let twins = Twins::filled();
-    let disk = twins.world.disk(twins.node);
+    let disk = twins.sim.disk(twins.node);
     assert!(disk.remove_file(twins.path(0, CLOSED, "map")));
     assert!(disk.flip_bits(twins.path(1, CLOSED, "map"), 9, 1));
     twins.live(|bench| async move {
@@ -186,7 +186,7 @@ fn a_flipped_bit_in_the_last_batch_does_not_take_the_segment_with_it() {
     let twins = Twins::filled();
     for at in (0..61).chain([1_000]) {
         let flip = || {
-            let disk = twins.world.disk(twins.node);
+            let disk = twins.sim.disk(twins.node);
             let (closed, active) = (twins.path(0, CLOSED, "log"), twins.path(1, ACTIVE, "log"));
             assert!(disk.flip_bits(closed, LAST_CLOSED + at, 1));
             assert!(disk.flip_bits(active, LAST_ACTIVE + at, 1));
@@ -259,7 +259,7 @@ fn a_repair_keeps_only_what_is_left_of_its_own_segment() {
         let [own, other] = [0, 1].map(|number| twins.path(number, base, "log"));
         let mut left = twins.contents(&other);
         left.truncate(10 * 1_561);
-        let disk = twins.world.disk(twins.node);
+        let disk = twins.sim.disk(twins.node);
         assert!(disk.write_file(own, &left) && disk.write_file(other, &left));
         twins.live(move |bench| async move {
             for (number, kept) in [(0, 0), (1, 20)] {

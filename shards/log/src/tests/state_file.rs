@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 
 use super::*;
 
@@ -38,11 +38,11 @@ fn lives<F>(count: usize, main: impl Fn(Bench, usize) -> F + 'static)
 where
     F: std::future::Future<Output = ()> + 'static,
 {
-    let world = World::new(3, WorldOptions::default());
+    let sim = Simulation::new(3, SimOptions::default());
     let (durable, life, done): (Rc<Durable>, Rc<Cell<usize>>, Rc<Cell<usize>>) = Default::default();
     let main = Rc::new(main);
     let (told, now) = (Rc::clone(&done), Rc::clone(&life));
-    let node = world.add_node("broker", 1, move |shard| {
+    let node = sim.add_node("broker", 1, move |shard| {
         let (durable, done, main) = (Rc::clone(&durable), Rc::clone(&told), Rc::clone(&main));
         let life = now.get();
         async move {
@@ -51,10 +51,10 @@ where
         }
     });
     for next in 1..=count {
-        assert!(world.run_until(|_| done.get() == next, Duration::from_secs(60)), "life {next}");
-        world.crash(node, [CrashKind::Kill, CrashKind::PowerCut][next % 2]);
+        assert!(sim.run_until(|_| done.get() == next, Duration::from_secs(60)), "life {next}");
+        sim.crash(node, [CrashKind::Kill, CrashKind::PowerCut][next % 2]);
         life.set(next);
-        world.restart(node);
+        sim.restart(node);
     }
 }
 
@@ -145,10 +145,10 @@ fn files_that_no_checkpoint_names_are_removed() {
 fn a_crash_between_two_files_finds_one_of_them() {
     let (mut crashed, mut replaced) = (0, 0);
     for at in 0..150 {
-        let world = World::new(at, WorldOptions::default());
+        let sim = Simulation::new(at, SimOptions::default());
         let (durable, done): (Rc<Durable>, Rc<Cell<u64>>) = Default::default();
         let (known, told) = (Rc::clone(&durable), Rc::clone(&done));
-        let node = world.add_node("broker", 1, move |shard| {
+        let node = sim.add_node("broker", 1, move |shard| {
             let (durable, done) = (Rc::clone(&known), Rc::clone(&told));
             async move {
                 let bench = Bench::start(shard, durable, LogOptions::default()).await;
@@ -161,12 +161,12 @@ fn a_crash_between_two_files_finds_one_of_them() {
             }
         });
         let kind = [CrashKind::Kill, CrashKind::PowerCut][at as usize % 2];
-        world.crash_at_disk_operation(node, 20 + at * 4, kind);
-        world.run_until(|world| !world.is_running(node) || done.get() > 0, Duration::from_secs(60));
+        sim.crash_at_disk_operation(node, 20 + at * 4, kind);
+        sim.run_until(|sim| !sim.is_running(node) || done.get() > 0, Duration::from_secs(60));
         if done.get() == 0 {
             crashed += 1;
-            world.restart(node);
-            assert!(world.run_until(|_| done.get() > 0, Duration::from_secs(60)), "crash {at}");
+            sim.restart(node);
+            assert!(sim.run_until(|_| done.get() > 0, Duration::from_secs(60)), "crash {at}");
         }
         replaced += done.get() - 1;
     }
@@ -196,12 +196,12 @@ fn no_round_visits_a_partition_before_its_group_runs() {
 }
 
 /// Fills a partition, changes its files, and gives what an opening says of the partition.
-fn opened_after(tamper: impl FnOnce(&World, NodeId)) -> Option<String> {
-    let world = World::new(9, WorldOptions::default());
+fn opened_after(tamper: impl FnOnce(&Simulation, NodeId)) -> Option<String> {
+    let sim = Simulation::new(9, SimOptions::default());
     let (durable, life): (Rc<Durable>, Rc<Cell<u32>>) = Default::default();
     let outcome: Rc<RefCell<Option<Option<String>>>> = Rc::default();
     let (told, now) = (Rc::clone(&outcome), Rc::clone(&life));
-    let node = world.add_node("broker", 1, move |shard| {
+    let node = sim.add_node("broker", 1, move |shard| {
         let (durable, outcome, life) = (Rc::clone(&durable), Rc::clone(&told), Rc::clone(&now));
         async move {
             let bench = Bench::start(shard, durable, LogOptions::default()).await;
@@ -219,11 +219,11 @@ fn opened_after(tamper: impl FnOnce(&World, NodeId)) -> Option<String> {
             life.set(life.get() + 1);
         }
     });
-    assert!(world.run_until(|_| life.get() == 1, Duration::from_secs(10)));
-    world.crash(node, CrashKind::PowerCut);
-    tamper(&world, node);
-    world.restart(node);
-    assert!(world.run_until(|_| life.get() == 2, Duration::from_secs(10)));
+    assert!(sim.run_until(|_| life.get() == 1, Duration::from_secs(10)));
+    sim.crash(node, CrashKind::PowerCut);
+    tamper(&sim, node);
+    sim.restart(node);
+    assert!(sim.run_until(|_| life.get() == 2, Duration::from_secs(10)));
     let outcome = outcome.borrow_mut().take();
     outcome.expect("it was opened")
 }
@@ -233,34 +233,34 @@ fn a_state_file_that_is_not_what_was_written_is_refused() {
     const NAME: &str = "00000000000000000001.state";
     let path = |number| format!("/data/topics/{}/{NAME}", identity(number).path());
     assert_eq!(opened_after(|_, _| {}), None);
-    let refused = |what: &str, tamper: &dyn Fn(&World, NodeId, &str, &str)| {
-        let said = opened_after(|world, node| tamper(world, node, &path(0), &path(1)));
+    let refused = |what: &str, tamper: &dyn Fn(&Simulation, NodeId, &str, &str)| {
+        let said = opened_after(|sim, node| tamper(sim, node, &path(0), &path(1)));
         let said = said.unwrap_or_else(|| panic!("{what}: it was opened"));
         let whose = format!("file {NAME} of the log, with its epochs and producers: ");
         assert_eq!(said.strip_prefix(&whose), Some(what));
     };
-    refused("it is missing", &|world, node, own, _| {
-        assert!(world.disk(node).remove_file(own));
+    refused("it is missing", &|sim, node, own, _| {
+        assert!(sim.disk(node).remove_file(own));
     });
-    refused("it has 4096 bytes, but 12288 were written", &|world, node, own, _| {
-        assert!(world.disk(node).truncate_file(own, 4096));
+    refused("it has 4096 bytes, but 12288 were written", &|sim, node, own, _| {
+        assert!(sim.disk(node).truncate_file(own, 4096));
     });
     for position in [0, 40, 9_000] {
-        let said = opened_after(|world, node| {
-            assert!(world.disk(node).flip_bits(path(0), position, 1));
+        let said = opened_after(|sim, node| {
+            assert!(sim.disk(node).flip_bits(path(0), position, 1));
         });
         assert!(said.is_some_and(|said| said.contains("checksum mismatch")), "byte {position}");
     }
-    refused("it belongs to another partition", &|world, node, own, other| {
-        let other = world.disk(node).read_file(other).expect("it is there");
-        assert!(world.disk(node).overwrite(own, 0, &other));
+    refused("it belongs to another partition", &|sim, node, own, other| {
+        let other = sim.disk(node).read_file(other).expect("it is there");
+        assert!(sim.disk(node).overwrite(own, 0, &other));
     });
     // A chunk of this partition, as long as the one that was written.
-    refused("it is whole, and not the one that was written last", &|world, node, own, _| {
-        let bytes = Bytes::from(world.disk(node).read_file(own).expect("it is there"));
+    refused("it is whole, and not the one that was written last", &|sim, node, own, _| {
+        let bytes = Bytes::from(sim.disk(node).read_file(own).expect("it is there"));
         let mut chunks = StateChunks::decode(&bytes, None).expect("it is whole");
         chunks.producers[0] = vec![1; chunks.producers[0].len()].into();
-        assert!(world.disk(node).overwrite(own, 0, &chunks.encode(&identity(0))));
+        assert!(sim.disk(node).overwrite(own, 0, &chunks.encode(&identity(0))));
     });
 }
 

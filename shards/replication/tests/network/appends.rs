@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_replication::{Config, Limits};
 use raft::eraftpb::MessageType;
 use raft::Outbound;
-use rt::sim::{CrashKind, World, WorldOptions};
+use rt::sim::{CrashKind, SimOptions, Simulation};
 use rt::ShardId;
 use wal::{shard_of, GroupId};
 
@@ -25,8 +25,8 @@ const APPENDS: i32 = MessageType::MsgAppend as i32;
 #[test]
 fn groups_get_their_appends_in_order_on_their_shard() {
     rt::sim::for_seeds("-p chronik-replication their_appends_in_order", 20, |seed| {
-        let (world, record) =
-            cluster(seed, WorldOptions::default(), &[2, 3], |node, shard, net| async move {
+        let (sim, record) =
+            cluster(seed, SimOptions::default(), &[2, 3], |node, shard, net| async move {
                 if node != 1 {
                     return;
                 }
@@ -45,7 +45,7 @@ fn groups_get_their_appends_in_order_on_their_shard() {
                     }
                 }
             });
-        world.run_for(Duration::from_secs(3));
+        sim.run_for(Duration::from_secs(3));
         let got = indexes(&record, 2);
         for group in 0..12 {
             assert!(got[&(group, APPENDS)].iter().copied().eq(1..=60), "group {group}");
@@ -63,16 +63,14 @@ fn groups_get_their_appends_in_order_on_their_shard() {
 /// reported, and the group goes on.
 #[test]
 fn a_payload_that_is_gone_is_reported() {
-    let (world, record) =
-        cluster(1, WorldOptions::default(), &[1, 1], |node, shard, net| async move {
-            shard.sleep(Duration::from_secs(1)).await;
-            if node == 1 {
-                let here =
-                    |group, index| append(group, 1, 2, index, Some(payload(group, index, 5)));
-                net.send(vec![append(13, 1, 2, 1, None), here(13, 2), here(4, 1)]);
-            }
-        });
-    world.run_for(Duration::from_secs(2));
+    let (sim, record) = cluster(1, SimOptions::default(), &[1, 1], |node, shard, net| async move {
+        shard.sleep(Duration::from_secs(1)).await;
+        if node == 1 {
+            let here = |group, index| append(group, 1, 2, index, Some(payload(group, index, 5)));
+            net.send(vec![append(13, 1, 2, 1, None), here(13, 2), here(4, 1)]);
+        }
+    });
+    sim.run_for(Duration::from_secs(2));
     let order = select(&record, |got| match got.event {
         Event::Message { group, index, .. } => Some((group, index)),
         _ => None,
@@ -88,19 +86,18 @@ fn a_payload_that_is_gone_is_reported() {
 /// A read takes 1.5 ms on average, so one after the other they would take more than a second.
 #[test]
 fn the_payloads_of_an_append_are_read_concurrently() {
-    let (world, record) =
-        cluster(1, WorldOptions::default(), &[1, 1], |node, shard, net| async move {
-            shard.sleep(Duration::from_secs(1)).await;
-            if node == 1 {
-                let mut whole = append(4, 1, 2, 1, None);
-                for next in (2..=800).map(|index| append(4, 1, 2, index, None)) {
-                    whole.message.entries.extend(next.message.entries);
-                    whole.payloads.extend(next.payloads);
-                }
-                net.send(vec![whole]);
+    let (sim, record) = cluster(1, SimOptions::default(), &[1, 1], |node, shard, net| async move {
+        shard.sleep(Duration::from_secs(1)).await;
+        if node == 1 {
+            let mut whole = append(4, 1, 2, 1, None);
+            for next in (2..=800).map(|index| append(4, 1, 2, index, None)) {
+                whole.message.entries.extend(next.message.entries);
+                whole.payloads.extend(next.payloads);
             }
-        });
-    world.run_for(Duration::from_millis(1400));
+            net.send(vec![whole]);
+        }
+    });
+    sim.run_for(Duration::from_millis(1400));
     let arrived = select(&record, |got| match &got.event {
         Event::Message { payload, .. } => Some(payload.clone()),
         _ => None,
@@ -111,7 +108,7 @@ fn the_payloads_of_an_append_are_read_concurrently() {
 /// Responses return to the shard that sent the append.
 #[test]
 fn responses_return_on_the_connection_of_the_appends() {
-    let (world, record) = cluster(1, WorldOptions::default(), &[2, 3], |node, shard, net| {
+    let (sim, record) = cluster(1, SimOptions::default(), &[2, 3], |node, shard, net| {
         async move {
             shard.sleep(Duration::from_secs(1)).await;
             let own = u64::from(shard.id().0);
@@ -136,7 +133,7 @@ fn responses_return_on_the_connection_of_the_appends() {
             }
         }
     });
-    world.run_for(Duration::from_secs(2));
+    sim.run_for(Duration::from_secs(2));
     let responses = select(&record, |got| match got.event {
         Event::Message { group, kind: MessageType::MsgAppendResponse, .. } => {
             assert_eq!((got.node, got.shard), (1, shard_of(GroupId(group), 2)));
@@ -150,12 +147,12 @@ fn responses_return_on_the_connection_of_the_appends() {
 #[test]
 fn a_leader_that_has_sent_no_append_learns_of_a_higher_term() {
     let kind = MessageType::MsgAppendResponse;
-    let (world, record) =
-        cluster(1, WorldOptions::default(), &[2, 1], move |node, shard, net| async move {
+    let (sim, record) =
+        cluster(1, SimOptions::default(), &[2, 1], move |node, shard, net| async move {
             shard.sleep(Duration::from_secs(1)).await;
             net.send(Vec::from_iter((node == 2).then(|| plain(7, 2, 1, kind, 0))));
         });
-    world.run_for(Duration::from_secs(2));
+    sim.run_for(Duration::from_secs(2));
     let receivers =
         select(&record, |got| matches!(got.event, Event::Message { .. }).then_some(got.node));
     assert_eq!(receivers, [1]);
@@ -166,8 +163,8 @@ fn a_leader_that_has_sent_no_append_learns_of_a_higher_term() {
 #[test]
 fn a_bad_network_loses_messages_and_never_reorders_them() {
     rt::sim::for_seeds("-p chronik-replication a_bad_network", 6, |seed| {
-        let options = WorldOptions { net_cut_per_million: 3_000, ..WorldOptions::default() };
-        let (world, record) = cluster(seed, options, &[2, 2], |node, shard, net| async move {
+        let options = SimOptions { net_cut_per_million: 3_000, ..SimOptions::default() };
+        let (sim, record) = cluster(seed, options, &[2, 2], |node, shard, net| async move {
             for index in 1.. {
                 if node == 2 {
                     return;
@@ -184,26 +181,26 @@ fn a_bad_network_loses_messages_and_never_reorders_them() {
         });
         let (one, two) = (rt::sim::NodeId(0), rt::sim::NodeId(1));
         for _ in 0..8 {
-            world.run_for(Duration::from_millis(200 + world.random() % 800));
-            match world.random() % 6 {
-                0 => world.block_link(one, two),
-                1 => world.block_link(two, one),
-                2 => world.cut_connections(one, two),
-                3 => world.crash(two, CrashKind::Kill),
-                4 => world.crash(two, CrashKind::PowerCut),
-                _ => world.pause(two),
+            sim.run_for(Duration::from_millis(200 + sim.random() % 800));
+            match sim.random() % 6 {
+                0 => sim.block_link(one, two),
+                1 => sim.block_link(two, one),
+                2 => sim.cut_connections(one, two),
+                3 => sim.crash(two, CrashKind::Kill),
+                4 => sim.crash(two, CrashKind::PowerCut),
+                _ => sim.pause(two),
             }
-            world.run_for(Duration::from_millis(world.random() % 3000));
-            world.heal_all();
-            world.resume(two);
-            if !world.is_running(two) {
-                world.restart(two);
+            sim.run_for(Duration::from_millis(sim.random() % 3000));
+            sim.heal_all();
+            sim.resume(two);
+            if !sim.is_running(two) {
+                sim.restart(two);
             }
         }
-        world.set_network((20_000, 200_000), 0);
-        world.run_for(Duration::from_secs(6));
+        sim.set_network((20_000, 200_000), 0);
+        sim.run_for(Duration::from_secs(6));
         let before = record.borrow().len();
-        world.run_for(Duration::from_millis(100));
+        sim.run_for(Duration::from_millis(100));
         let got = indexes(&record, 2);
         for group in 0..8 {
             let indexes = &got[&(group, APPENDS)];
@@ -224,10 +221,10 @@ fn a_bad_network_loses_messages_and_never_reorders_them() {
 /// A peer that reads nothing on one connection: what waits for it is bounded, and heartbeats pass.
 #[test]
 fn a_slow_reader_costs_its_own_appends_only() {
-    let (world, record) = (World::new(5, WorldOptions::default()), Record::default());
+    let (sim, record) = (Simulation::new(5, SimOptions::default()), Record::default());
     let (fake, sent) = (Rc::new(Fake::default()), Rc::new(RefCell::new(Vec::new())));
     let (kept, times) = (Rc::clone(&record), Rc::clone(&sent));
-    world.add_node("node1", 1, move |shard| {
+    sim.add_node("node1", 1, move |shard| {
         let (record, sent) = (Rc::clone(&kept), Rc::clone(&times));
         async move {
             let limits = Limits { queue_max_bytes: 1 << 20, ..Limits::default() };
@@ -248,8 +245,8 @@ fn a_slow_reader_costs_its_own_appends_only() {
         }
     });
     let seen = Rc::clone(&fake);
-    world.add_node("node2", 1, move |shard| fakes::serve(shard, 2, Rc::clone(&seen)));
-    world.run_for(Duration::from_millis(2500));
+    sim.add_node("node2", 1, move |shard| fakes::serve(shard, 2, Rc::clone(&seen)));
+    sim.run_for(Duration::from_millis(2500));
     let (sent, beats) = (sent.borrow(), fake.beats.borrow());
     assert_eq!(beats.len(), 1000, "no heartbeat is lost");
     let late = beats.iter().map(|(commit, at)| *at - sent[*commit as usize - 1]).max();

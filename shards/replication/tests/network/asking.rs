@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_replication::{
     AskError, ClusterId, Config, ConnectError, Identity, Network, Refusal, Stranger,
 };
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use rt::{ListenOptions, Shard};
 
 use crate::support::{bind, identity, Founder, Lines};
@@ -22,26 +22,26 @@ fn start(shard: &Shard, identity: Identity) -> Network {
 #[test]
 fn nodes_without_a_cluster_respond_to_each_other() {
     Lines::collect(|| {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         let others = [
             ("node2", identity(2)),
             ("member", Identity { cluster: Some(ClusterId([5; 16])), ..identity(3) }),
             ("stranger", Identity { cluster_name: "another".to_owned(), ..identity(4) }),
         ];
         for (name, identity) in others {
-            world.add_node(name, 3, move |shard| {
+            sim.add_node(name, 3, move |shard| {
                 start(&shard, identity.clone());
                 std::future::pending()
             });
         }
-        world.add_node("kafka", 1, |shard| async move {
+        sim.add_node("kafka", 1, |shard| async move {
             let listener = shard.listen(ListenOptions::new(bind())).expect("a port");
             // As a broker does with a length of 1.1 GB.
             loop {
                 drop(listener.accept().await);
             }
         });
-        let asker = world.add_node("node1", 2, |shard| async move {
+        let asker = sim.add_node("node1", 2, |shard| async move {
             let net = start(&shard, identity(1));
             shard.sleep(SECOND).await;
             let ask = |host: &str, request: &'static str| {
@@ -75,7 +75,7 @@ fn nodes_without_a_cluster_respond_to_each_other() {
             let invalid = net.ask("node2", "".into(), SECOND).await;
             assert!(matches!(invalid, Err(AskError::Connect(ConnectError::Address(_)))));
         });
-        let done = world.run_until(|world| !world.is_running(asker), Duration::from_secs(60));
+        let done = sim.run_until(|sim| !sim.is_running(asker), Duration::from_secs(60));
         assert!(done);
     });
 }

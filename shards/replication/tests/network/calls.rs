@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_replication::{CallError, Network, Place, BULK_KINDS, CALL_MAX_BYTES};
-use rt::sim::{CrashKind, NodeId as Machine, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId as Machine, SimOptions, Simulation};
 use rt::{join_all, Shard, ShardId};
 use wal::{GroupId, NodeId};
 
@@ -21,13 +21,13 @@ const SECOND: Duration = Duration::from_secs(1);
 fn begin<F>(
     seed: u64,
     script: impl Fn(Shard, Network) -> F + Clone + 'static,
-) -> (World, Rc<Cell<bool>>)
+) -> (Simulation, Rc<Cell<bool>>)
 where
     F: Future<Output = ()> + 'static,
 {
-    let (options, is_done) = (WorldOptions::default(), Rc::new(Cell::new(false)));
+    let (options, is_done) = (SimOptions::default(), Rc::new(Cell::new(false)));
     let done = Rc::clone(&is_done);
-    let (world, _) = cluster(seed, options, &[2, 3], move |node, shard, net| {
+    let (sim, _) = cluster(seed, options, &[2, 3], move |node, shard, net| {
         let (script, done) = (script.clone(), Rc::clone(&done));
         async move {
             if node == 1 && shard.id() == ShardId(0) {
@@ -36,12 +36,12 @@ where
             }
         }
     });
-    (world, is_done)
+    (sim, is_done)
 }
 
-fn end((world, is_done): (World, Rc<Cell<bool>>)) {
-    let done = world.run_until(|_| is_done.get(), Duration::from_secs(120));
-    assert!(done, "the script waits for ever (seed {})", world.seed());
+fn end((sim, is_done): (Simulation, Rc<Cell<bool>>)) {
+    let done = sim.run_until(|_| is_done.get(), Duration::from_secs(120));
+    assert!(done, "the script waits for ever (seed {})", sim.seed());
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn requests_reach_the_shard_that_is_meant() {
 fn all_shards_together_open_one_connection_for_calls_to_each_shard_of_a_peer() {
     let counts = Rc::new(Cell::new((0, 0)));
     let seen = counts.clone();
-    let (world, _) = cluster(1, WorldOptions::default(), &[12, 11], move |node, shard, net| {
+    let (sim, _) = cluster(1, SimOptions::default(), &[12, 11], move |node, shard, net| {
         let counts = counts.clone();
         async move {
             if node == 1 {
@@ -78,7 +78,7 @@ fn all_shards_together_open_one_connection_for_calls_to_each_shard_of_a_peer() {
             }
         }
     });
-    world.run_for(10 * SECOND);
+    sim.run_for(10 * SECOND);
     assert_eq!(seen.get(), (12, 11 + 1), "with the heartbeat connection");
 }
 
@@ -125,7 +125,7 @@ fn a_thousand_requests_at_once() {
 #[test]
 fn a_peer_that_dies_fails_its_calls_at_once() {
     for seed in 0..10 {
-        let (world, is_done) = begin(seed, |shard, net| async move {
+        let (sim, is_done) = begin(seed, |shard, net| async move {
             let to = Place::Shard(ShardId(1));
             net.call(TWO, to, 1, Bytes::new(), 5 * SECOND).await.expect("an answer");
             let working = net.call(TWO, to, 2, "30000".into(), 60 * SECOND).await;
@@ -142,18 +142,18 @@ fn a_peer_that_dies_fails_its_calls_at_once() {
             };
             shard.timeout(10 * SECOND, back).await.expect("it is back");
         });
-        world.run_for(2 * SECOND);
-        world.crash(Machine(1), CrashKind::Kill);
-        world.run_for(SECOND);
-        world.restart(Machine(1));
-        end((world, is_done));
+        sim.run_for(2 * SECOND);
+        sim.crash(Machine(1), CrashKind::Kill);
+        sim.run_for(SECOND);
+        sim.restart(Machine(1));
+        end((sim, is_done));
     }
 }
 
 /// A node that comes back with another number of shards has its groups elsewhere.
 #[test]
 fn a_peer_may_change_its_number_of_shards() {
-    let (world, is_done) = begin(4, |shard, net| async move {
+    let (sim, is_done) = begin(4, |shard, net| async move {
         // Group 5 is on shard 2 of 3, then on shard 1 of 4.
         for expected in ["2/2 to 1: x", "2/1 to 1: x"] {
             let call = || net.call(TWO, Place::Group(GroupId(5)), 1, "x".into(), SECOND);
@@ -162,9 +162,9 @@ fn a_peer_may_change_its_number_of_shards() {
             }
         }
     });
-    world.run_for(SECOND);
-    world.crash(Machine(1), CrashKind::Kill);
-    world.set_shards(Machine(1), 4);
-    world.restart(Machine(1));
-    end((world, is_done));
+    sim.run_for(SECOND);
+    sim.crash(Machine(1), CrashKind::Kill);
+    sim.set_shards(Machine(1), 4);
+    sim.restart(Machine(1));
+    end((sim, is_done));
 }

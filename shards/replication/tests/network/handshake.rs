@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use chronik_replication::frame::{Batch, Kind};
 use chronik_replication::hello::{Hello, Message, Purpose, Response, VERSION_MAX, VERSION_MIN};
 use chronik_replication::{ClusterId, Config, Identity, Limits, NodeUuid, PeerChange, Refusal};
-use rt::sim::{CrashKind, World, WorldOptions};
+use rt::sim::{CrashKind, SimOptions, Simulation};
 use rt::{Shard, Stream};
 use wal::NodeId;
 
@@ -23,15 +23,15 @@ use crate::support::{
 fn meet(second: Identity) -> (Vec<String>, bool) {
     let record = Record::default();
     let lines = Lines::collect(|| {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         for (name, identity) in [("node1", identity(1)), ("node2", second)] {
             let record = record.clone();
-            world.add_node(name, 2, move |shard| {
+            sim.add_node(name, 2, move |shard| {
                 join_with(&shard, Config::new(identity.clone(), bind()), &[1, 2], &record);
                 std::future::pending()
             });
         }
-        world.run_for(Duration::from_secs(8));
+        sim.run_for(Duration::from_secs(8));
     });
     (lines, changes(&record, 1, 2).contains(&PeerChange::Up))
 }
@@ -81,14 +81,14 @@ fn both_logs_say_why_a_node_is_refused() {
 #[test]
 fn twins_are_noticed_by_their_peers() {
     let lines = Lines::collect(|| {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         for (name, node) in [("node1", 1), ("node2", 2), ("copy", 2)] {
-            world.add_node(name, 1, move |shard| {
+            sim.add_node(name, 1, move |shard| {
                 join(&shard, node, &[1, 2], &Record::default());
                 std::future::pending()
             });
         }
-        world.run_for(Duration::from_secs(5));
+        sim.run_for(Duration::from_secs(5));
     });
     let told =
         lines.iter().filter(|line| line.contains("another process is already running as node 2"));
@@ -100,25 +100,25 @@ fn twins_are_noticed_by_their_peers() {
 fn a_name_that_moves_is_followed_and_the_wrong_node_is_not() {
     let record = Record::default();
     let lines = Lines::collect(|| {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         let mut machines = Vec::new();
         for node in 1..=3 {
             let kept = record.clone();
-            let machine = world.add_node(&format!("machine{node}"), 1, move |shard| {
+            let machine = sim.add_node(&format!("machine{node}"), 1, move |shard| {
                 join(&shard, node, &[1, 2, 3], &kept);
                 std::future::pending()
             });
             machines.push(machine);
         }
-        let set = |name: &str, machine: usize| world.set_name(name, Some(machines[machine]));
+        let set = |name: &str, machine: usize| sim.set_name(name, Some(machines[machine]));
         set("node1", 0);
         set("node2", 2);
         set("node3", 2);
-        world.run_for(Duration::from_secs(5));
+        sim.run_for(Duration::from_secs(5));
         let heard = |of| changes(&record, 1, of).last().copied();
         assert_eq!(heard(3), Some(PeerChange::Up));
         set("node2", 1);
-        world.run_for(Duration::from_secs(1));
+        sim.run_for(Duration::from_secs(1));
         assert_eq!(heard(2), Some(PeerChange::Up));
     });
     let wrong = "cannot connect to node 2 at node2:9093: the address is that of node 3; correct it";
@@ -130,11 +130,11 @@ fn a_name_that_moves_is_followed_and_the_wrong_node_is_not() {
 #[test]
 fn a_node_that_has_moved_is_reached_before_dns_knows() {
     let record = Record::default();
-    let world = World::new(1, WorldOptions::default());
+    let sim = Simulation::new(1, SimOptions::default());
     let moves = Rc::new(Cell::new(false));
     let add = |name: &str, node: i32, is_late: bool| {
         let (record, moves) = (record.clone(), moves.clone());
-        world.add_node(name, 1, move |shard| {
+        sim.add_node(name, 1, move |shard| {
             let (record, moves) = (record.clone(), moves.clone());
             async move {
                 while is_late && !moves.get() {
@@ -152,13 +152,13 @@ fn a_node_that_has_moved_is_reached_before_dns_knows() {
     let former = add("node2", 2, false);
     add("elsewhere", 2, true);
     let notices = || select(&record, |got| matches!(got.event, Event::Notice { .. }).then_some(()));
-    world.run_for(Duration::from_secs(3));
+    sim.run_for(Duration::from_secs(3));
     assert!(notices().len() > 20);
-    world.crash(former, CrashKind::PowerCut);
-    world.run_for(Duration::from_secs(10));
+    sim.crash(former, CrashKind::PowerCut);
+    sim.run_for(Duration::from_secs(10));
     let before = notices().len();
     moves.set(true);
-    world.run_for(Duration::from_secs(1));
+    sim.run_for(Duration::from_secs(1));
     assert!(notices().len() > before + 5, "node 1 still looks for it where it was");
 }
 
@@ -169,14 +169,14 @@ where
 {
     let output = Rc::new(RefCell::new(None));
     let lines = Lines::collect(|| {
-        let world = World::new(1, WorldOptions::default());
-        world.add_node("node1", 1, move |shard| {
+        let sim = Simulation::new(1, SimOptions::default());
+        sim.add_node("node1", 1, move |shard| {
             let config = Config { limits: limits.clone(), ..Config::new(identity(1), bind()) };
             join_with(&shard, config, &[1, 2], &Record::default());
             std::future::pending()
         });
         let (slot, client) = (output.clone(), Rc::new(client));
-        let node = world.add_node("client", 1, move |shard| {
+        let node = sim.add_node("client", 1, move |shard| {
             let (slot, client) = (slot.clone(), client.clone());
             async move {
                 shard.sleep(Duration::from_millis(100)).await;
@@ -184,7 +184,7 @@ where
                 *slot.borrow_mut() = Some(value);
             }
         });
-        let done = world.run_until(|world| !world.is_running(node), Duration::from_secs(60));
+        let done = sim.run_until(|sim| !sim.is_running(node), Duration::from_secs(60));
         assert!(done, "the client waits for ever");
     });
     let value = output.borrow_mut().take().expect("a value");

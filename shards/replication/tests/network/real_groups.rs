@@ -14,7 +14,7 @@ use raft::driver::Opened;
 use raft::{
     Committed, Descriptor, EntryKind, Groups, GroupsOptions, Leadership, Machine, Payload, Proposal,
 };
-use rt::sim::{CrashKind, DiskFaults, World, WorldOptions};
+use rt::sim::{CrashKind, DiskFaults, SimOptions, Simulation};
 use rt::{Shard, ShardId};
 use wal::{
     shard_of, Flush, GroupId, Identity, Index, NodeId, Owner, ReplicaId, Term, Wal, WalOptions,
@@ -176,53 +176,54 @@ async fn run(shard: Shard, node: i32, model: Rc<RefCell<Model>>) {
 fn groups_agree_through_every_fault() {
     rt::sim::for_seeds("-p chronik-replication groups_agree", 4, |seed| {
         let disk = DiskFaults { sync_ns: (1_000_000, 20_000_000), ..DiskFaults::default() };
-        let options = WorldOptions { disk, net_cut_per_million: 200, ..WorldOptions::default() };
-        let (world, model) = (World::new(seed, options), Rc::new(RefCell::new(Model::default())));
+        let options = SimOptions { disk, net_cut_per_million: 200, ..SimOptions::default() };
+        let (sim, model) =
+            (Simulation::new(seed, options), Rc::new(RefCell::new(Model::default())));
         let nodes: Vec<_> = (1..)
             .zip(SHARDS)
             .map(|(node, shards)| {
                 let model = Rc::clone(&model);
                 let name = format!("node{node}");
-                world.add_node(&name, shards, move |shard| run(shard, node, Rc::clone(&model)))
+                sim.add_node(&name, shards, move |shard| run(shard, node, Rc::clone(&model)))
             })
             .collect();
-        let any = || nodes[world.random() as usize % nodes.len()];
+        let any = || nodes[sim.random() as usize % nodes.len()];
         for _ in 0..12 {
-            world.run_for(Duration::from_millis(100 + world.random() % 600));
-            match world.random() % 6 {
-                0 => world.block_link(any(), any()),
-                1 => world.pause(any()),
-                2 => world.cut_connections(any(), any()),
-                3 => world.heal_all(),
-                4 => world.crash(any(), CrashKind::PowerCut),
-                _ => world.crash(any(), CrashKind::Kill),
+            sim.run_for(Duration::from_millis(100 + sim.random() % 600));
+            match sim.random() % 6 {
+                0 => sim.block_link(any(), any()),
+                1 => sim.pause(any()),
+                2 => sim.cut_connections(any(), any()),
+                3 => sim.heal_all(),
+                4 => sim.crash(any(), CrashKind::PowerCut),
+                _ => sim.crash(any(), CrashKind::Kill),
             }
             for node in &nodes {
-                if world.random() % 3 > 0 {
-                    world.resume(*node);
-                    if !world.is_running(*node) {
-                        world.restart(*node);
+                if sim.random() % 3 > 0 {
+                    sim.resume(*node);
+                    if !sim.is_running(*node) {
+                        sim.restart(*node);
                     }
                 }
             }
         }
-        world.heal_all();
+        sim.heal_all();
         for node in &nodes {
-            world.resume(*node);
-            if !world.is_running(*node) {
-                world.restart(*node);
+            sim.resume(*node);
+            if !sim.is_running(*node) {
+                sim.restart(*node);
             }
         }
         let before = model.borrow().committed.clone();
         let last = |group| before.keys().filter(|key| key.0 == group).map(|key| key.1).max();
-        let is_settled = |_: &World| {
+        let is_settled = |_: &Simulation| {
             let applied = &model.borrow().applied;
             (1..=3).all(|node| {
                 let has = |group| applied.get(&(node, group)).copied() > last(group);
                 (0..GROUPS).all(has)
             })
         };
-        let settled = world.run_until(is_settled, Duration::from_secs(60));
+        let settled = sim.run_until(is_settled, Duration::from_secs(60));
         assert!(settled, "STUCK: {:?}", model.borrow().applied);
         assert!(before.len() > 50, "{} commits", before.len());
     });

@@ -20,7 +20,7 @@ use chronik_replication::{
 use raft::driver::{Outgoing, OutgoingPayload};
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::transport::Incoming;
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use rt::{Instant, Shard, ShardId};
 use wal::{GroupId, Index, NodeId, Owner, ReplicaId, Term};
 
@@ -232,22 +232,22 @@ pub fn join_with(shard: &Shard, config: Config, peers: &[i32], record: &Record) 
     network
 }
 
-/// A world with nodes 1 to n of so many shards each; `script` runs on each shard of each, and the
+/// A simulation with nodes 1 to n of so many shards each; `script` runs on each shard of each, and the
 /// node lives on when it has returned.
 pub fn cluster<F>(
     seed: u64,
-    options: WorldOptions,
+    options: SimOptions,
     shards: &[u16],
     script: impl Fn(i32, Shard, Network) -> F + Clone + 'static,
-) -> (World, Record)
+) -> (Simulation, Record)
 where
     F: Future<Output = ()> + 'static,
 {
-    let (world, record) = (World::new(seed, options), Record::default());
+    let (sim, record) = (Simulation::new(seed, options), Record::default());
     let all: Vec<i32> = (1..=shards.len() as i32).collect();
     for (node, shards) in (1..).zip(shards) {
         let (record, all, script) = (Rc::clone(&record), all.clone(), script.clone());
-        world.add_node(&format!("node{node}"), *shards, move |shard| {
+        sim.add_node(&format!("node{node}"), *shards, move |shard| {
             let network = join(&shard, node, &all, &record);
             let running = script(node, shard, network);
             async move {
@@ -256,7 +256,7 @@ where
             }
         });
     }
-    (world, record)
+    (sim, record)
 }
 
 /// A descriptor of an entry with records, as `raft/FORMAT.md` lays it out.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use chronik_replication::hello::Purpose;
 use chronik_replication::{Config, PeerChange, Place};
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use rt::ShardId;
 use security::tls::NodeMode::{self, Allowed, Preferred, Required};
 use security::tls::{name_of_node, Authorities, Authority, Keystore, NodeTls, NODE_NAME};
@@ -49,10 +49,10 @@ fn meet(both: [Option<NodeTls>; 2]) -> ([Found; 2], String) {
     let (found, have_tls) =
         (Rc::<RefCell<[Found; 2]>>::default(), both.iter().all(Option::is_some));
     let lines = Lines::collect(|| {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         for (node, tls) in (1..).zip(both) {
             let found = found.clone();
-            world.add_node(&format!("node{node}"), 2, move |shard| {
+            sim.add_node(&format!("node{node}"), 2, move |shard| {
                 let network = join_with(&shard, config(node, &tls), &[1, 2], &Record::default());
                 let (found, other) = (found.clone(), NodeId(3 - node));
                 async move {
@@ -68,7 +68,7 @@ fn meet(both: [Option<NodeTls>; 2]) -> ([Found; 2], String) {
                 }
             });
         }
-        world.run_for(5 * SECOND);
+        sim.run_for(5 * SECOND);
     });
     (found.take(), lines.join("\n"))
 }
@@ -118,17 +118,17 @@ fn a_plaintext_connection_does_not_displace_one_with_tls() {
     let (authority, record) = (authority(), Record::default());
     let responses = Rc::new(RefCell::new(Vec::new()));
     let lines = Lines::collect(|| {
-        let world = World::new(1, WorldOptions::default());
+        let sim = Simulation::new(1, SimOptions::default());
         for node in [1, 2] {
             let (own, record) =
                 (Some(tls(&authority, &authority, node, Preferred)), record.clone());
-            world.add_node(&format!("node{node}"), 1, move |shard| {
+            sim.add_node(&format!("node{node}"), 1, move |shard| {
                 join_with(&shard, config(node, &own), &[1, 2], &record);
                 std::future::pending()
             });
         }
         let responses = responses.clone();
-        world.add_node("impostor", 1, move |shard| {
+        sim.add_node("impostor", 1, move |shard| {
             let responses = responses.clone();
             async move {
                 shard.sleep(SECOND).await;
@@ -142,7 +142,7 @@ fn a_plaintext_connection_does_not_displace_one_with_tls() {
                 std::future::pending().await
             }
         });
-        world.run_for(3 * SECOND);
+        sim.run_for(3 * SECOND);
     });
     assert_eq!((responses.take(), changes(&record, 1, 2)), (vec![0; 3], vec![PeerChange::Up]));
     assert!(lines.iter().any(|it| it.contains("in the name of node 2")), "{lines:?}");

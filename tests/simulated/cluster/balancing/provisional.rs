@@ -45,7 +45,7 @@ fn seeded_with_bucket(
         options(node, nodes, default_factor).with_bucket(Some(bucket))
     });
     cluster.await_start_of(1, 1);
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     cluster
 }
 
@@ -67,7 +67,7 @@ fn rack_counts(cluster: &Cluster, topic: &'static str) -> Vec<usize> {
 
 /// Waits until the balancer, which is off, has neither a mark to remove nor a move to make.
 fn await_completion(cluster: &Cluster) {
-    cluster.world.run_for(45 * SECOND);
+    cluster.sim.run_for(45 * SECOND);
     cluster.ask(async |client| {
         client.shows(1, "/cluster/balancer", r#""auto.balance.enable is false""#).await;
     });
@@ -93,7 +93,7 @@ fn topics_of_a_seed_get_their_factor_unless_a_user_has_chosen() {
     });
     cluster.crash(1, CrashKind::PowerCut);
     cluster.revive(1);
-    cluster.world.run_for(3 * JOINS_AT);
+    cluster.sim.run_for(3 * JOINS_AT);
     assert_eq!(factors(&cluster, "default"), [1; 3], "two replicas would stop with either node");
 
     cluster.await_start_of(3, 1);
@@ -122,7 +122,7 @@ fn a_rebalance_to_a_lower_factor_is_the_choice_of_a_user() {
     let cluster = seeded(&[Duration::ZERO, JOINS_AT, 2 * JOINS_AT], "3");
     cluster.ask(async |client| assert_eq!(client.create(1, "default", 1, -1).await, 0));
     cluster.await_start_of(2, 1);
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     let response =
         cluster.ask(async |it| it.post(1, "/admin/rebalance?replication_factor=2").await);
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
@@ -147,7 +147,7 @@ fn a_completion_obeys_the_throttle_of_the_balancer() {
     let reason = r#""reason":"the topic was created with too few nodes""#;
     cluster.ask(async move |client| drop(client.shows(1, "/cluster/balancer", reason).await));
     // The two copies have 4 MB.
-    cluster.world.run_for(15 * SECOND);
+    cluster.sim.run_for(15 * SECOND);
     cluster.ask(async |client| {
         assert_eq!(client.partitions(1, "large").await[0].isr_nodes.len(), 1);
         client.in_sync(1, "large", &[1, 2, 3]).await;
@@ -178,16 +178,16 @@ fn what_is_created_while_a_rack_is_down_is_spread_when_it_returns() {
         client.voters(1, 3).await;
         assert_eq!(client.create(1, "grown", 1, -1).await, 0);
     });
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     cluster.crash(2, CrashKind::Kill);
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     cluster.ask(async |client| {
         assert_eq!(client.create(1, "default", 2, -1).await, 0);
         assert_eq!(client.create(1, "chosen", 2, 3).await, 0);
         add_partitions(&client, "grown", 2).await;
         client.coordinator(1, "readers").await;
     });
-    cluster.world.run_for(45 * SECOND);
+    cluster.sim.run_for(45 * SECOND);
     assert_eq!(rack_counts(&cluster, "default"), [2; 2]);
     assert_eq!(rack_counts(&cluster, "grown"), [3, 2]);
     assert_eq!(rack_counts(&cluster, OFFSETS), [2; 3]);
@@ -209,7 +209,7 @@ fn a_topic_of_a_seed_is_still_completed_after_a_restore() {
         assert_eq!(client.create(1, "default", 1, -1).await, 0);
         assert_eq!(client.create(1, "chosen", 1, 1).await, 0);
     });
-    old.world.run_for(10 * SECOND);
+    old.sim.run_for(10 * SECOND);
     let point = points(&bucket).last().expect("there are points").consistent;
 
     let copy = Bucket::default();

@@ -117,9 +117,9 @@ fn restore_every_point(seed: u64, mutation: Option<Mutation>) -> Result<(), Stri
     let old = Plan::new(seed, 3, mutation).found();
     old.stage.cluster.client(create_topics);
     let work = old.begin_work();
-    old.stage.cluster.world.run_until(|_| work.0.borrow().confirmed().count() > 5, LIMIT);
+    old.stage.cluster.sim.run_until(|_| work.0.borrow().confirmed().count() > 5, LIMIT);
     let first = newest(&old.bucket) + 2;
-    old.stage.cluster.world.set_network((20_000, 12_000_000), 0);
+    old.stage.cluster.sim.set_network((20_000, 12_000_000), 0);
     old.stage.run_for(6_000, 6_000)?;
     let points = consistent_points(&old.bucket).into_iter().filter(|point| *point >= first);
     let commits: Result<Vec<_>, _> = points.map(|it| old.restored(it)?.judge(it, &work)).collect();
@@ -163,10 +163,10 @@ fn commit_beyond_the_end(seed: u64) -> Result<(), String> {
     let (cluster, first) = (&old.stage.cluster, newest(&old.bucket) + 2);
     let idle = cluster.node((1..=3).find(|node| !busy.contains(node)).expect("a third node"));
     while newest(&old.bucket) < first + 3 {
-        cluster.world.pause(idle);
-        cluster.world.run_for(Duration::from_millis(20));
-        cluster.world.resume(idle);
-        cluster.world.run_for(Duration::from_micros(50));
+        cluster.sim.pause(idle);
+        cluster.sim.run_for(Duration::from_millis(20));
+        cluster.sim.resume(idle);
+        cluster.sim.run_for(Duration::from_micros(50));
     }
     for point in consistent_points(&old.bucket).into_iter().filter(|point| *point >= first) {
         let (committed, end) = old.restored(point)?.ask(|client| async move {

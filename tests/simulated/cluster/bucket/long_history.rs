@@ -14,7 +14,7 @@ fn nodes_that_have_waited_for_a_restore_keep_the_old_history() {
     // With a long interval, the default history needs few points.
     let new = Plan { seed: 2, interval: HOUR, sets_history: false, ..old.plan }.start(&old.bucket);
     let cluster = &new.stage.cluster;
-    cluster.world.jump_wall_clock(cluster.node(1), 3 * 24 * HOUR.as_millis() as i64);
+    cluster.sim.jump_wall_clock(cluster.node(1), 3 * 24 * HOUR.as_millis() as i64);
     // The first collection is due after ten minutes.
     new.wait(610);
     new.order("take_over=true").unwrap();

@@ -174,9 +174,9 @@ fn an_undelete_offers_the_inconsistent_point_that_has_more() {
 fn a_time_finds_its_point_after_the_clock_was_wrong() {
     let site = Plan::new(1, 1, None).found();
     site.write_one();
-    let (world, node) = (&site.stage.cluster.world, site.stage.cluster.node(1));
+    let (sim, node) = (&site.stage.cluster.sim, site.stage.cluster.node(1));
     for (offset_ms, seconds) in [(0, 5), (3 * DAY_MS, 25), (0, 4), (-3 * DAY_MS, 9), (0, 3)] {
-        world.set_wall_clock(node, offset_ms);
+        sim.set_wall_clock(node, offset_ms);
         site.wait(seconds);
     }
     let (all, usable) = (points(&site.bucket), consistent_points(&site.bucket));
@@ -200,7 +200,7 @@ fn a_restore_names_what_the_default_retention_would_delete() {
     });
     old.await_backup().unwrap();
     let early = newest(&old.bucket);
-    old.stage.cluster.world.set_wall_clock(old.stage.cluster.node(1), 30 * DAY_MS);
+    old.stage.cluster.sim.set_wall_clock(old.stage.cluster.node(1), 30 * DAY_MS);
     old.await_backup().unwrap();
     assert!(!old
         .successor()

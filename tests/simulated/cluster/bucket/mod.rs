@@ -1,4 +1,4 @@
-//! Clusters with a bucket. A restore goes to a new world, which has nothing of the old one but the bucket.
+//! Clusters with a bucket. A restore goes to a new simulation, which has nothing of the old one but the bucket.
 
 mod ages;
 mod disasters;
@@ -18,7 +18,7 @@ use backup::format::{Quality, Summary};
 use backup::replay::Depth;
 use backup::verify::{self, Damage};
 use backup::{history, Store};
-use rt::sim::{Bucket, BucketFaults, World, WorldOptions};
+use rt::sim::{Bucket, BucketFaults, SimOptions, Simulation};
 use rt::Mutation;
 use shards::config::{BucketOptions, ObjectSizes};
 
@@ -112,11 +112,11 @@ impl Plan {
             }
         };
         let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], options);
-        mutation.into_iter().for_each(|mutation| cluster.world.mutate(mutation));
+        mutation.into_iter().for_each(|mutation| cluster.sim.mutate(mutation));
         let points = points(bucket);
         if let Some((first, last)) = points.first().zip(points.last()) {
             let later_ms = (last.time_ms - first.time_ms).abs() + 60_000;
-            (1..=nodes).for_each(|node| cluster.world.set_wall_clock(cluster.node(node), later_ms));
+            (1..=nodes).for_each(|node| cluster.sim.set_wall_clock(cluster.node(node), later_ms));
         }
         cluster.await_starts(1);
         let stage = Stage { cluster, nodes, history: History::new(0, 0) };
@@ -140,7 +140,7 @@ impl Site {
         F: std::future::Future<Output = T> + 'static,
     {
         let cluster = &self.stage.cluster;
-        cluster.job(async move |client| body(client).await).finish(&cluster.world, 2 * LIMIT)
+        cluster.job(async move |client| body(client).await).finish(&cluster.sim, 2 * LIMIT)
     }
 
     fn lose_point(&self, number: u64) {
@@ -148,7 +148,7 @@ impl Site {
     }
 
     fn wait(&self, seconds: u64) {
-        self.stage.cluster.world.run_for(Duration::from_secs(seconds));
+        self.stage.cluster.sim.run_for(Duration::from_secs(seconds));
     }
 
     fn cut_off(&self, is_cut_off: bool) {
@@ -183,7 +183,7 @@ impl Site {
     fn await_backup(&self) -> Result<(), String> {
         let first = newest(&self.bucket) + 2;
         for _ in 0..240 {
-            self.stage.cluster.world.run_for(INTERVAL);
+            self.stage.cluster.sim.run_for(INTERVAL);
             if points(&self.bucket).last().is_some_and(|it| it.consistent >= first) {
                 return Ok(());
             }
@@ -195,7 +195,7 @@ impl Site {
     fn successor(&self) -> Site {
         let copy = Bucket::default();
         self.bucket.objects().into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
-        Plan { seed: self.stage.cluster.world.random(), ..self.plan }.start(&copy)
+        Plan { seed: self.stage.cluster.sim.random(), ..self.plan }.start(&copy)
     }
 
     /// Orders a restore through node 1. The error is the whole response.
@@ -267,8 +267,8 @@ fn consistent_points(bucket: &Bucket) -> Vec<u64> {
 
 /// What `backup verify` finds in the history, and in its oldest and its newest point.
 fn damage(bucket: &Bucket) -> Vec<Damage> {
-    let (world, bucket) = (World::new(0, WorldOptions::default()), bucket.client());
-    let check = Job::start(&world, "operator", async move |shard| {
+    let (sim, bucket) = (Simulation::new(0, SimOptions::default()), bucket.client());
+    let check = Job::start(&sim, "operator", async move |shard| {
         let store = Store::new(&shard, Arc::new(bucket));
         let newest = history::newest(&store, None).await.unwrap();
         let oldest = history::load(&store, newest.summary.oldest.max(1)).await.unwrap();
@@ -278,7 +278,7 @@ fn damage(bucket: &Bucket) -> Vec<Damage> {
         }
         damage
     });
-    check.finish(&world, LIMIT)
+    check.finish(&sim, LIMIT)
 }
 
 fn require_whole(bucket: &Bucket) -> Result<(), String> {

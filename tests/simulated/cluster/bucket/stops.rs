@@ -227,9 +227,9 @@ fn writes_resume_after_a_stop_that_had_no_bucket() {
     let site = with_topics(Plan::new(1, 3, None));
     let cluster = &site.stage.cluster;
     site.cut_off(true);
-    let began = cluster.world.now();
+    let began = cluster.sim.now();
     cluster.stop_together(&[1, 2]);
-    assert!(cluster.world.now() < began + Duration::from_secs(5), "the stop waits for the bucket");
+    assert!(cluster.sim.now() < began + Duration::from_secs(5), "the stop waits for the bucket");
     site.cut_off(false);
     [1, 2].into_iter().for_each(|node| cluster.revive(node));
     site.fill().unwrap();

@@ -85,9 +85,9 @@ fn no_backup_begins_in_the_place_of_one_that_has_gone() {
     site.write_one();
     site.await_backup().unwrap();
     // A point that is being written would arrive after the deletion.
-    let (world, last) = (&site.stage.cluster.world, newest(&site.bucket));
-    assert!(world.run_until(|_| newest(&site.bucket) > last, 20 * super::INTERVAL));
-    world.run_for(super::INTERVAL / 5);
+    let (sim, last) = (&site.stage.cluster.sim, newest(&site.bucket));
+    assert!(sim.run_until(|_| newest(&site.bucket) > last, 20 * super::INTERVAL));
+    sim.run_for(super::INTERVAL / 5);
     let objects = site.bucket.objects();
     objects.keys().for_each(|key| site.bucket.tamper(key, None));
     site.wait(10);
@@ -103,9 +103,9 @@ fn no_backup_begins_in_the_place_of_one_that_has_gone() {
 #[test]
 fn a_request_that_is_lost_at_a_start_delays_the_backup_only_briefly() {
     let site = Plan::new(1, 1, None).found();
-    let (world, node) = (&site.stage.cluster.world, site.stage.cluster.node(1));
+    let (sim, node) = (&site.stage.cluster.sim, site.stage.cluster.node(1));
     site.cut_off(true);
-    world.crash(node, CrashKind::Kill);
+    sim.crash(node, CrashKind::Kill);
     site.stage.restart_stopped();
     site.wait(5);
     site.cut_off(false);
@@ -156,7 +156,7 @@ fn a_cluster_whose_uploads_crawl_is_not_taken_for_stopped() {
         (Plan::new(2, 1, None).start(&production.bucket), newest(&production.bucket));
     for _ in 0..100 {
         for site in [&production, &staging] {
-            site.stage.cluster.world.run_for(Duration::from_millis(100));
+            site.stage.cluster.sim.run_for(Duration::from_millis(100));
         }
     }
     assert_eq!(newest(&production.bucket), point, "the upload is not slow");

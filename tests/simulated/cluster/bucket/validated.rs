@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use backup::{history, Store};
-use rt::sim::{CrashKind, World, WorldOptions};
+use rt::sim::{CrashKind, SimOptions, Simulation};
 
 use super::{Plan, Site};
 use crate::cluster::ground::LIMIT;
@@ -19,14 +19,14 @@ impl Site {
             leader
         });
         self.await_backup().unwrap();
-        let (world, bucket) = (World::new(0, WorldOptions::default()), self.bucket.client());
-        let read = Job::start(&world, "operator", async move |shard| {
+        let (sim, bucket) = (Simulation::new(0, SimOptions::default()), self.bucket.client());
+        let read = Job::start(&sim, "operator", async move |shard| {
             let catalog =
                 history::newest(&Store::new(&shard, Arc::new(bucket)), None).await.unwrap();
             let topic = catalog.topics.values().find(|it| it.name == "spread").unwrap();
             topic.partitions[0].validated_from
         });
-        (leader, read.finish(&world, LIMIT))
+        (leader, read.finish(&sim, LIMIT))
     }
 }
 
@@ -41,7 +41,7 @@ fn the_record_survives_a_failover_and_a_restore() {
     site.ask(
         move |client| async move { client.leaders_but(leader % 3 + 1, "spread", leader).await },
     );
-    cluster.world.restart(cluster.node(leader));
+    cluster.sim.restart(cluster.node(leader));
     cluster.await_start_of(leader as i32, 2);
     assert_eq!(site.write_and_back_up().1, Some(0));
     assert_eq!(site.restored_whole().unwrap().write_and_back_up().1, Some(0));

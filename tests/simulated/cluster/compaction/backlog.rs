@@ -36,7 +36,7 @@ fn node(partitions: usize, cleaner_rate: &'static str, tune: fn(&mut Options)) -
         tune(&mut options);
         options
     });
-    cluster.world.disk_at(cluster.node(1), SECOND_DISK);
+    cluster.sim.disk_at(cluster.node(1), SECOND_DISK);
     cluster.await_starts(1);
     cluster.ask(async move |client| {
         assert_eq!(client.create(1, "table", partitions, 1).await, 0);
@@ -44,7 +44,7 @@ fn node(partitions: usize, cleaner_rate: &'static str, tune: fn(&mut Options)) -
         client.set(1, "table", "cleanup.policy", "compact").await;
         client.transaction_coordinator("job").await;
     });
-    cluster.world.run_for(Duration::from_secs(5));
+    cluster.sim.run_for(Duration::from_secs(5));
     cluster
 }
 
@@ -103,7 +103,7 @@ fn producers_are_slowed_down_before_the_disk_is_full() {
     assert!(metric(&cluster, "chronik_io_backlog_bytes") > 1e6);
     assert!(page(&cluster, "/health").contains("slows down the producers of 1 partition"));
 
-    cluster.world.run_for(Duration::from_secs(60));
+    cluster.sim.run_for(Duration::from_secs(60));
     assert_eq!(metric(&cluster, "chronik_io_backlog_bytes"), 0.0);
     assert!(!page(&cluster, "/health").contains("slows down"));
 }
@@ -117,7 +117,7 @@ fn a_light_producer_does_not_wait_for_what_a_heavy_one_has_written() {
         habits.run(&client, &["table", "spread"], Duration::from_secs(60)).await
     });
     assert_eq!(produce_for(&cluster, 0, 58), Ok(true));
-    let report = light.finish(&cluster.world, Duration::from_secs(200));
+    let report = light.finish(&cluster.sim, Duration::from_secs(200));
     assert!(report.longest_wait < Duration::from_secs(1), "{report:?}");
     assert!(report.errors.is_empty(), "{report:?}");
 }
@@ -125,7 +125,7 @@ fn a_light_producer_does_not_wait_for_what_a_heavy_one_has_written() {
 #[test]
 fn the_disk_fills_if_the_backlog_is_ignored() {
     let cluster = with_slow_cleaner();
-    cluster.world.mutate(Mutation::CompactionIgnoresBacklog);
+    cluster.sim.mutate(Mutation::CompactionIgnoresBacklog);
     leave_little_room(&cluster);
     assert_eq!(produce_for(&cluster, 0, 50), Err(56));
 }
@@ -176,11 +176,11 @@ fn a_hanging_disk_stops_no_compaction_on_another() {
         options.more_data_dirs = vec![SECOND_DISK.into()];
         options.partitions_per_shard = 100;
     });
-    let second = cluster.world.disk_at(cluster.node(1), SECOND_DISK);
+    let second = cluster.sim.disk_at(cluster.node(1), SECOND_DISK);
     for partition in 0..6 {
         cluster.ask(async move |client| write(&client, "table", partition, VALUE_BYTES).await);
     }
-    cluster.world.run_for(Duration::from_secs(10));
+    cluster.sim.run_for(Duration::from_secs(10));
     let is_on_second = |partition: &usize| {
         let segments =
             second.files().into_iter().filter(|it| it.extension() == Some("log".as_ref()));
@@ -192,11 +192,11 @@ fn a_hanging_disk_stops_no_compaction_on_another() {
     for partition in [hanging, healthy] {
         produce_for(&cluster, partition, 4).unwrap();
     }
-    cluster.world.run_for(Duration::from_secs(2));
+    cluster.sim.run_for(Duration::from_secs(2));
     assert!(metric(&cluster, "chronik_compaction_read_bytes_total") > 0.0);
     assert_eq!(metric(&cluster, PASSES), 0.0);
     second.set_state(DiskState::WritesHang);
     // The other pass begins once the hang is detected, and its rate allows two segments in 40 seconds.
-    cluster.world.run_for(Duration::from_secs(65));
+    cluster.sim.run_for(Duration::from_secs(65));
     assert_eq!(metric(&cluster, PASSES), 1.0);
 }

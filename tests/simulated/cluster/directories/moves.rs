@@ -29,7 +29,7 @@ fn node(seed: u64) -> Cluster {
         cache_bytes: 0,
         ..options(node, nodes)
     });
-    cluster.world.disk_at(cluster.node(1), DIRECTORIES[1]);
+    cluster.sim.disk_at(cluster.node(1), DIRECTORIES[1]);
     cluster.await_starts(1);
     cluster.client(move |client| async move {
         assert_eq!(client.create(1, "spread", 1, 1).await, 0);
@@ -76,7 +76,7 @@ async fn place(client: &ClusterClient) -> (usize, bool) {
 
 /// The files of partitions on both disks.
 fn files(cluster: &Cluster) -> Vec<PathBuf> {
-    let all = cluster.world.disks(cluster.node(1)).into_iter().flat_map(|disk| disk.files());
+    let all = cluster.sim.disks(cluster.node(1)).into_iter().flat_map(|disk| disk.files());
     all.filter(|file| file.iter().any(|part| part == "topics")).collect()
 }
 
@@ -114,7 +114,7 @@ fn a_replica_moves_back_and_forth_beside_a_producer() {
                 target
             });
             records += 120;
-            cluster.world.run_for(3 * SECOND);
+            cluster.sim.run_for(3 * SECOND);
             assert_only_in(&cluster, target, records);
             cluster.crash(1, CrashKind::PowerCut);
             cluster.revive(1);
@@ -139,10 +139,10 @@ fn a_move_keeps_to_its_throttle_survives_a_restart_and_can_be_cancelled() {
     });
     assert_only_in(&cluster, source, 30);
     cluster.client(move |client| async move { request_move(&client, 1 - source).await });
-    cluster.world.run_for(5 * SECOND);
+    cluster.sim.run_for(5 * SECOND);
     cluster.stop(1);
     cluster.revive(1);
-    cluster.world.run_for(18 * SECOND);
+    cluster.sim.run_for(18 * SECOND);
     assert_only_in(&cluster, 1 - source, 30);
 }
 
@@ -150,11 +150,11 @@ fn a_move_keeps_to_its_throttle_survives_a_restart_and_can_be_cancelled() {
 fn a_replica_stays_if_its_copy_fails() {
     let cluster = node(2);
     let source = cluster.ask(async |client| place(&client).await.0);
-    cluster.world.run_for(2 * SECOND);
-    let target = &cluster.world.disks(cluster.node(1))[1 - source];
+    cluster.sim.run_for(2 * SECOND);
+    let target = &cluster.sim.disks(cluster.node(1))[1 - source];
     target.set_faults(DiskFaults { read_error_per_million: 1_000_000, ..target.faults() });
     cluster.client(move |client| async move { request_move(&client, 1 - source).await });
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     target.set_faults(DiskFaults::default());
     assert_only_in(&cluster, source, 30);
 }
@@ -171,19 +171,19 @@ fn a_crash_at_any_step_of_a_move_loses_nothing() {
                 request_move(&client, 1 - place(&client).await.0).await;
             });
             records += 2;
-            let kind = [CrashKind::Kill, CrashKind::PowerCut][cluster.world.random() as usize % 2];
+            let kind = [CrashKind::Kill, CrashKind::PowerCut][cluster.sim.random() as usize % 2];
             let at = cluster.disk(1).operations() + 1 + step * STRIDE + seed % STRIDE;
-            cluster.world.crash_at_disk_operation(cluster.node(1), at, kind);
-            if !cluster.world.run_until(|world| !world.is_running(cluster.node(1)), 2 * SECOND) {
-                cluster.world.crash_at_disk_operation(cluster.node(1), u64::MAX, kind);
+            cluster.sim.crash_at_disk_operation(cluster.node(1), at, kind);
+            if !cluster.sim.run_until(|sim| !sim.is_running(cluster.node(1)), 2 * SECOND) {
+                cluster.sim.crash_at_disk_operation(cluster.node(1), u64::MAX, kind);
                 cluster.crash(1, kind);
             }
             let has =
                 |directory: &str| files(&cluster).iter().flatten().any(|part| part == directory);
             committed += usize::from(has("0.old") && has("0.future"));
-            cluster.restart_until(1, 1 + cluster.world.random() % 120, CrashKind::PowerCut);
+            cluster.restart_until(1, 1 + cluster.sim.random() % 120, CrashKind::PowerCut);
             cluster.revive(1);
-            cluster.world.run_for(3 * SECOND);
+            cluster.sim.run_for(3 * SECOND);
             assert_only_in(&cluster, cluster.ask(async |client| place(&client).await.0), records);
         }
         committed

@@ -45,7 +45,7 @@ impl Nodes {
     }
 
     fn second(&self, node: usize) -> Disk<'_> {
-        self.cluster.world.disk_at(self.cluster.node(node), SECOND)
+        self.cluster.sim.disk_at(self.cluster.node(node), SECOND)
     }
 
     fn create(&self, topic: &'static str, replicas: usize) {
@@ -55,8 +55,8 @@ impl Nodes {
     }
 
     fn pause(&self, millis_max: u64) {
-        let world = &self.cluster.world;
-        world.run_for(Duration::from_millis(world.random() % millis_max));
+        let sim = &self.cluster.sim;
+        sim.run_for(Duration::from_millis(sim.random() % millis_max));
     }
 
     fn fail(&self, node: usize) {
@@ -73,10 +73,10 @@ impl Nodes {
 
     /// The node starts after some attempts that end at random disk operations.
     fn start_with_interruptions(&self, node: usize) {
-        let world = &self.cluster.world;
+        let sim = &self.cluster.sim;
         for attempt in 0..8 {
-            let kind = [CrashKind::Kill, CrashKind::PowerCut][world.random() as usize % 2];
-            self.cluster.restart_until(node, 1 + attempt * 40 + world.random() % 40, kind);
+            let kind = [CrashKind::Kill, CrashKind::PowerCut][sim.random() as usize % 2];
+            self.cluster.restart_until(node, 1 + attempt * 40 + sim.random() % 40, kind);
         }
         self.cluster.revive(node);
     }
@@ -84,7 +84,7 @@ impl Nodes {
     /// Writes one record to each partition of a single node. Counts those that are acknowledged.
     fn write_alone(&self, topic: &'static str, counts: &mut [i64; PARTITIONS]) {
         for (partition, count) in counts.iter_mut().enumerate() {
-            let value = "x".repeat([100, 4_500, 9_000][self.cluster.world.random() as usize % 3]);
+            let value = "x".repeat([100, 4_500, 9_000][self.cluster.sim.random() as usize % 3]);
             let (code, offset) = self
                 .cluster
                 .ask(async move |client| client.produce(1, topic, partition, &value).await);
@@ -112,7 +112,7 @@ impl Nodes {
     }
 
     fn assert_has(&self, node: usize, topic: &'static str, counts: [i64; PARTITIONS]) {
-        self.cluster.world.run_for(Duration::from_secs(1));
+        self.cluster.sim.run_for(Duration::from_secs(1));
         self.cluster.ask(async move |client| {
             for (partition, count) in counts.into_iter().enumerate() {
                 for offset in 0..count {
@@ -170,7 +170,7 @@ fn a_cluster_replicates_to_the_other_disk_and_uses_the_old_or_a_new_one_later() 
         nodes.pause(12_000);
         nodes.fail(2);
         nodes.start_with_interruptions(2);
-        nodes.cluster.world.run_for(Duration::from_secs(20));
+        nodes.cluster.sim.run_for(Duration::from_secs(20));
         nodes.write(1);
         nodes.assert_has(2, "old", [2; PARTITIONS]);
         nodes.mend(2);
@@ -180,7 +180,7 @@ fn a_cluster_replicates_to_the_other_disk_and_uses_the_old_or_a_new_one_later() 
         nodes.start_with_interruptions(2);
         nodes.write(2);
         nodes.assert_has(2, "old", [3; PARTITIONS]);
-        nodes.cluster.world.run_for(Duration::from_secs(20));
+        nodes.cluster.sim.run_for(Duration::from_secs(20));
         assert!(nodes.health(2).contains(r#""problems":[]"#), "{}", nodes.health(2));
         let files = nodes.cluster.disks(2).into_iter().flat_map(|disk| disk.files());
         let segments = files.filter(|it| it.extension().is_some_and(|it| it == "log"));
@@ -200,7 +200,7 @@ fn a_failure_on_all_nodes_at_once_loses_nothing_if_the_disks_return() {
             (1..=3).for_each(|node| change(&nodes, node));
             (1..=3).for_each(|node| nodes.cluster.restart(node));
             nodes.cluster.await_starts(starts + 1);
-            nodes.cluster.world.run_for(Duration::from_secs(20));
+            nodes.cluster.sim.run_for(Duration::from_secs(20));
         }
         nodes.write(1);
         (1..=3).for_each(|node| nodes.assert_has(node, "old", [2; PARTITIONS]));

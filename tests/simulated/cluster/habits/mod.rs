@@ -70,11 +70,11 @@ fn pause<const N: usize>(
     all: [Habits; N],
 ) -> [Outcome; N] {
     let jobs = all.map(|habits| start(cluster, habits, seconds + 6));
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.disk(node).set_state(DiskState::WritesHang);
-    cluster.world.run_for(seconds * SECOND);
+    cluster.sim.run_for(seconds * SECOND);
     cluster.disk(node).set_state(DiskState::Working);
-    jobs.map(|job| job.finish(&cluster.world, 300 * SECOND))
+    jobs.map(|job| job.finish(&cluster.sim, 300 * SECOND))
 }
 
 #[track_caller]
@@ -166,10 +166,10 @@ fn a_refusal_without_a_response_loses_no_record_of_another_topic() {
     let fast = Habits { interval: SECOND / 50, ..ACKS_0 };
     let producer = start(&cluster, fast, 10);
     cluster.crash(2, rt::sim::CrashKind::Kill);
-    cluster.world.run_for(12 * SECOND);
+    cluster.sim.run_for(12 * SECOND);
     assert!(refusals(&cluster, "no_majority") > 0);
     cluster.restart(2);
-    let (report, [_, healthy]) = producer.finish(&cluster.world, 300 * SECOND);
+    let (report, [_, healthy]) = producer.finish(&cluster.sim, 300 * SECOND);
     assert_eq!((report.reconnections, healthy), (0, Flaws::default()));
 }
 
@@ -179,7 +179,7 @@ fn requests_that_time_out_behind_a_throttle_are_not_stored_as_well() {
     let cluster = cluster(1, [&[1], &[1]], |_| {});
     let habits = Habits { value_bytes: 500, response_timeout: 10 * SECOND, ..LIBRDKAFKA };
     cluster.ask(async move |client| limit_rate(&client, habits.name, 500.0).await);
-    let (report, flaws) = start(&cluster, habits, 15).finish(&cluster.world, 300 * SECOND);
+    let (report, flaws) = start(&cluster, habits, 15).finish(&cluster.sim, 300 * SECOND);
     assert!(report.reconnections > 1, "{report:?}");
     let doubled = flaws[0].doubled + flaws[1].doubled;
     assert!(doubled <= report.reconnections as usize, "{report:?} {flaws:?}");

@@ -77,7 +77,7 @@ fn a_node_moves_to_another_machine_and_back() {
             cluster.crash(from, CrashKind::PowerCut);
             cluster.replace_disk(to, &cluster.disk(from).after(CrashKind::Kill, 0));
             if Discovery::of_seed(seed) == Discovery::List {
-                cluster.world.set_name("broker3", Some(cluster.node(to)));
+                cluster.sim.set_name("broker3", Some(cluster.node(to)));
             }
             cluster.revive(to);
             assert_single_has(&cluster, to, records);
@@ -85,8 +85,8 @@ fn a_node_moves_to_another_machine_and_back() {
                 assert_eq!(client.produce(to, "single", 0, "more").await, (0, records));
                 client.in_sync(1, "spread", &[1, 2, 3]).await;
             });
-            cluster.world.heal_all();
-            cluster.world.run_for(2 * SECOND);
+            cluster.sim.heal_all();
+            cluster.sim.run_for(2 * SECOND);
             let health = health(&cluster, 1);
             assert!(!health.contains("copy of"), "{health}");
         }

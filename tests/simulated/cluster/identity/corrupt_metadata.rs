@@ -25,7 +25,7 @@ fn with_mark(seed: u64, mutation: Option<Mutation>, is_in_snapshot: bool) -> Clu
         assert_eq!(client.create(1, MARK, 1, 3).await, 0);
         client.configure(1, "spread", 5).await;
     });
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     cluster
 }
 
@@ -45,7 +45,7 @@ fn restart_and_serve(cluster: &Cluster, node: usize) {
     let starts = cluster.starts_of(node);
     cluster.restart(node);
     let is_over = |_: &_| cluster.starts_of(node) > starts || !cluster.is_running(node);
-    cluster.world.run_until(is_over, LIMIT);
+    cluster.sim.run_until(is_over, LIMIT);
     assert!(cluster.starts_of(node) > starts, "STOPPED: {:?}", cluster.take_refusals());
 }
 
@@ -120,7 +120,7 @@ fn a_restored_node_exits_although_its_metadata_is_corrupt() {
         };
         let copy = cluster.disk(3).after(CrashKind::Kill, 0);
         cluster.client(|client| async move { client.configure(1, "spread", 1).await });
-        cluster.world.run_for(SECOND);
+        cluster.sim.run_for(SECOND);
         cluster.crash(3, CrashKind::Kill);
         cluster.replace_disk(3, &copy);
         flip(&cluster, 3, directory);
@@ -137,9 +137,9 @@ fn a_restored_node_exits_although_its_metadata_is_corrupt() {
 fn with_mark_in_last_entry() -> Cluster {
     let cluster = three_nodes(0, None, |machine| Discovery::List.options(machine));
     create_single(&cluster);
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     cluster.client(|client| async move { assert_eq!(client.create(1, MARK, 1, 1).await, 0) });
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     cluster
 }
 
@@ -158,12 +158,12 @@ fn a_replica_with_corrupt_metadata_does_not_vote() {
     let cluster = three_nodes(0, None, |machine| Discovery::List.options(machine));
     cluster.crash(2, CrashKind::Kill);
     cluster.client(|client| async move { assert_eq!(client.create(1, MARK, 1, 1).await, 0) });
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     cluster.crash(1, CrashKind::Kill);
     cluster.stop(3);
     flip(&cluster, 3, "/data/wal");
     (2..=3).for_each(|node| cluster.restart(node));
-    cluster.world.run_for(20 * SECOND);
+    cluster.sim.run_for(20 * SECOND);
     assert_eq!((cluster.starts_of(2), cluster.take_refusals()), (1, Vec::new()));
     let health = health(&cluster, 3);
     assert!(health.contains("metadata is corrupt"), "{health}");
@@ -178,10 +178,10 @@ fn a_running_node_replaces_corrupt_metadata() {
     let cluster = with_mark(0, None, false);
     // With one shard, the records share a log with the metadata.
     cluster.stop(3);
-    cluster.world.set_shards(cluster.node(3), 1);
+    cluster.sim.set_shards(cluster.node(3), 1);
     cluster.revive(3);
     // Until the log drops the blocks that the start has read, it would copy the intact entry from them.
-    cluster.world.run_for(15 * SECOND);
+    cluster.sim.run_for(15 * SECOND);
     flip(&cluster, 3, "/data/wal");
     cluster.client(|client| async move {
         let leader = client.leaders(1, "spread").await[0];
@@ -189,7 +189,7 @@ fn a_running_node_replaces_corrupt_metadata() {
             assert_eq!(client.produce(leader, "spread", 0, &".".repeat(4_000)).await.0, 0);
         }
     });
-    cluster.world.run_for(5 * SECOND);
+    cluster.sim.run_for(5 * SECOND);
     assert_eq!(cluster.take_refusals(), []);
     let has_snapshot = cluster.disk(3).files().iter().any(|file| file.starts_with("/data/meta"));
     assert!(has_snapshot, "node 3 has not fetched the metadata");

@@ -72,7 +72,7 @@ fn three_nodes(
     let times = [Duration::ZERO; TWIN];
     let cluster = Cluster::with_network(seed, &times, false, move |machine, _| options(machine));
     cluster.wipe(TWIN);
-    mutation.into_iter().for_each(|mutation| cluster.world.mutate(mutation));
+    mutation.into_iter().for_each(|mutation| cluster.sim.mutate(mutation));
     publish(&cluster, &["broker1", "broker2", "broker3"]);
     (1..=3).for_each(|node| cluster.await_start_of(node, 1));
     cluster.client(|client| async move {
@@ -80,7 +80,7 @@ fn three_nodes(
         client.voters(1, 3).await;
         assert_eq!(client.create(1, "spread", 1, 3).await, 0);
     });
-    cluster.world.run_for(2 * SECOND);
+    cluster.sim.run_for(2 * SECOND);
     cluster
 }
 
@@ -107,7 +107,7 @@ fn assert_single_has(cluster: &Cluster, machine: usize, records: i64) {
 
 fn publish(cluster: &Cluster, hosts: &[&str]) {
     let records: Vec<_> = hosts.iter().map(|host| (*host, 9093)).collect();
-    cluster.world.set_services("_chronik-raft._tcp.test.", Ok(&records));
+    cluster.sim.set_services("_chronik-raft._tcp.test.", Ok(&records));
 }
 
 /// Restarts nodes 1 and 2 together, and waits until both serve clients.
@@ -124,7 +124,7 @@ fn supervise_twin(cluster: &Cluster, seconds: u32) -> String {
         if !cluster.is_running(TWIN) {
             cluster.restart(TWIN);
         }
-        cluster.world.run_for(SECOND);
+        cluster.sim.run_for(SECOND);
     }
     assert_eq!(cluster.starts_of(TWIN), 0, "ADMITTED: the twin serves clients as node 3");
     let mut errors = cluster.take_refusals();

@@ -19,7 +19,7 @@ fn with_admitted_replacement(is_pod: bool) -> Cluster {
     cluster.client(|client| async move { client.unregister(1, 3).await });
     cluster.restart(3);
     let has_joined = |_: &_| cluster.disk(3).read_file("/data/founding").is_some();
-    assert!(cluster.world.run_until(has_joined, 10 * SECOND));
+    assert!(cluster.sim.run_until(has_joined, 10 * SECOND));
     cluster.crash(3, CrashKind::Kill);
     cluster
 }
@@ -42,7 +42,7 @@ fn a_pod_that_was_removed_while_it_joined_joins_again() {
     cluster.restart(3);
     let error = cluster.await_refusal_of(3);
     assert!(error.contains("was removed from the cluster"), "{error}");
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.revive(3);
     cluster.client(|client| async move { client.in_sync(1, "spread", &[1, 2, 3]).await });
 }
@@ -58,7 +58,7 @@ fn with_two_replicas() -> Cluster {
         client.moved(1, &[3, 1]).await;
         write(&client, 1, 0..5).await;
     });
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster
 }
 
@@ -66,7 +66,7 @@ fn with_two_replicas() -> Cluster {
 fn a_decommission_completes_without_loss_when_the_empty_node_returns() {
     let cluster = with_two_replicas();
     cluster.wipe(3);
-    cluster.world.run_for(SECOND);
+    cluster.sim.run_for(SECOND);
     cluster.client(|client| async move { drop(client.remove(1, 3, "drain").await) });
     cluster.revive(3);
     cluster.client(|client| async move {
@@ -85,7 +85,7 @@ fn a_disk_that_is_lost_during_a_decommission_can_be_replaced() {
         client.remove(1, 3, "drain").await;
     });
     cluster.wipe(3);
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     cluster.restart(3);
     cluster.client(|client| async move {
         client.shows(3, "/health", "--replace --accept-loss").await;

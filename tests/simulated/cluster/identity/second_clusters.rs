@@ -20,7 +20,7 @@ pub(super) fn late_mounts(seed: u64, mutation: Option<Mutation>) {
     (1..=2).for_each(|node| cluster.restart(node));
     (1..=2).for_each(|node| cluster.await_start_of(node, 2));
     cluster.restart(3);
-    cluster.world.run_for(5 * SECOND);
+    cluster.sim.run_for(5 * SECOND);
     for node in 1..=3 {
         let health = health(&cluster, node);
         assert!(health.contains("belongs to another cluster"), "UNNOTICED: node {node}: {health}");
@@ -31,7 +31,7 @@ pub(super) fn late_mounts(seed: u64, mutation: Option<Mutation>) {
     }
     (1..=2).for_each(|node| cluster.restart(node));
     cluster.await_start_of(3, 2);
-    cluster.world.run_for(15 * SECOND);
+    cluster.sim.run_for(15 * SECOND);
     assert!(!health(&cluster, 3).contains("another cluster"));
 }
 
@@ -46,7 +46,7 @@ fn the_replacement_of_the_seed_node_joins() {
     let cluster = three_nodes(1, None, |machine| Discovery::Join.options(machine));
     cluster.wipe(1);
     cluster.client(|client| async move { client.unregister(2, 1).await });
-    cluster.world.run_for(3 * SECOND);
+    cluster.sim.run_for(3 * SECOND);
     (2..=3).for_each(|node| cluster.crash(node, CrashKind::Kill));
     cluster.restart(2);
     cluster.revive(3);
@@ -73,7 +73,7 @@ fn empty_nodes_with_a_pinned_id_do_not_bootstrap_but_join() {
         let (cluster, _) = with_pin(discovery);
         let disks = [1, 2, 3].map(|node| cluster.wipe(node));
         (1..=3).for_each(|node| cluster.restart(node));
-        cluster.world.run_for(15 * SECOND);
+        cluster.sim.run_for(15 * SECOND);
         assert_eq!([1, 2, 3].map(|node| cluster.starts_of(node)), [1; 3], "{discovery:?}");
         let health = health(&cluster, 1);
         assert!(health.contains("check that its disk is mounted"), "{health}");
@@ -98,7 +98,7 @@ fn a_pinned_node_stays_out_of_another_cluster() {
     cluster.wipe(3);
     cluster.client(|client| async move { client.unregister(1, 3).await });
     cluster.restart(3);
-    cluster.world.run_for(10 * SECOND);
+    cluster.sim.run_for(10 * SECOND);
     assert_eq!(cluster.starts_of(3), 1);
     let said = health(&cluster, 3);
     assert!(

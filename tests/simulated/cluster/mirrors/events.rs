@@ -39,16 +39,16 @@ async fn open_transaction(source: &ClusterClient) {
 fn a_source_that_has_lost_records_stops_the_mirror_for_good() {
     for rewritten in [0, 1, 3] {
         let pair = linked(1);
-        let world = &pair.cluster.world;
-        let earlier = world.disk(pair.other).after(CrashKind::Kill, 0);
+        let sim = &pair.cluster.sim;
+        let earlier = sim.disk(pair.other).after(CrashKind::Kill, 0);
         pair.run(async |source, target| {
             source.put(INPUT, "lost in the source").await;
             target.caught_up().await;
             target.link_order("pause", "").await;
         });
-        world.crash(pair.other, CrashKind::Kill);
-        world.disk(pair.other).replace(&earlier);
-        world.restart(pair.other);
+        sim.crash(pair.other, CrashKind::Kill);
+        sim.disk(pair.other).replace(&earlier);
+        sim.restart(pair.other);
         pair.run(async move |source, target| {
             for _ in 0..rewritten {
                 source.put(INPUT, "rewritten").await;
@@ -122,7 +122,7 @@ fn retention_that_overtakes_the_link_leaves_no_transaction_open() {
 fn a_forced_promotion_needs_no_source_and_the_diverged_topic_is_not_adopted() {
     let pair = linked(4);
     pair.run(async |source, _| open_transaction(&source).await);
-    pair.cluster.world.pause(pair.other);
+    pair.cluster.sim.pause(pair.other);
     pair.run(async |_, target| {
         let status = target.until(|it| problem(it).contains("does not respond")).await;
         assert_eq!(status.mirrors[0].details[0].open_transactions, [1]);
@@ -141,7 +141,7 @@ fn a_forced_promotion_needs_no_source_and_the_diverged_topic_is_not_adopted() {
             assert_eq!(values(&target, topic, 0).await, ["first", "new"]);
         }
     });
-    pair.cluster.world.resume(pair.other);
+    pair.cluster.sim.resume(pair.other);
     pair.run(async |old, new| {
         old.shard.sleep(Duration::from_secs(15)).await;
         old.put(INPUT, "only here").await;
@@ -286,7 +286,7 @@ fn a_controller_with_old_metadata_does_not_deny_a_link() {
         *options = with_sources(options.clone(), vec![OTHER.into()]);
         options.more_data_dirs.push("/second/data".into());
     });
-    let disks = [1, 2, 3].map(|node| cluster.world.disk_at(cluster.node(node), "/second"));
+    let disks = [1, 2, 3].map(|node| cluster.sim.disk_at(cluster.node(node), "/second"));
     cluster.await_starts(1);
     start_other(&cluster, 3);
     let first = cluster.ask(async |client| {
@@ -302,8 +302,8 @@ fn a_controller_with_old_metadata_does_not_deny_a_link() {
     });
     cluster.crash(first, CrashKind::Kill);
     let status = cluster.job(async |client| client.link("status", "").await);
-    cluster.world.run_for(Duration::from_secs(10));
+    cluster.sim.run_for(Duration::from_secs(10));
     disks.iter().for_each(|disk| disk.set_state(DiskState::Working));
-    let (code, body) = status.finish(&cluster.world, Duration::from_secs(60));
+    let (code, body) = status.finish(&cluster.sim, Duration::from_secs(60));
     assert_eq!(code, 200, "{body}");
 }

@@ -193,11 +193,11 @@ impl Pair {
         &self,
         body: impl AsyncFnOnce(ClusterClient, ClusterClient) -> T + 'static,
     ) -> T {
-        let addresses = vec![self.cluster.world.address(self.other)];
+        let addresses = vec![self.cluster.sim.address(self.other)];
         let job: Job<T> = self.cluster.job(async move |target| {
             body(ClusterClient { shard: target.shard.clone(), addresses }, target).await
         });
-        job.finish(&self.cluster.world, Duration::from_secs(300))
+        job.finish(&self.cluster.sim, Duration::from_secs(300))
     }
 }
 

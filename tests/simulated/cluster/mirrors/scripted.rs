@@ -177,7 +177,7 @@ fn linked(seed: u64, batches: Vec<Batch>) -> (Cluster, Rc<RefCell<Script>>) {
 fn following(seed: u64, script: Script) -> (Cluster, Rc<RefCell<Script>>) {
     let (cluster, script) = (target(seed), Rc::new(RefCell::new(script)));
     let served = script.clone();
-    cluster.world.add_node(OTHER, 1, move |shard| {
+    cluster.sim.add_node(OTHER, 1, move |shard| {
         let script = served.clone();
         async move {
             let listener =
@@ -298,7 +298,7 @@ fn a_batch_that_cannot_be_copied_stops_the_mirror_and_is_named() {
 fn a_quota_slows_the_link_down_and_a_stall_is_a_problem() {
     let (cluster, script) = linked(3, (0..10).map(record).collect());
     script.borrow_mut().quota_bytes = Some(0);
-    cluster.world.run_for(Duration::from_secs(60));
+    cluster.sim.run_for(Duration::from_secs(60));
     cluster.ask(async |client| client.until(|it| problem(it).contains("stayed at offset")).await);
     script.borrow_mut().quota_bytes = Some(20_000);
     cluster.ask(async |client| client.caught_up().await);
@@ -311,7 +311,7 @@ fn no_response_ends_a_node() {
         let (cluster, script) = linked(seed, (0..2000).map(record).collect());
         script.borrow_mut().spoiled_one_in = 3;
         for _ in 0..4 {
-            cluster.world.run_for(Duration::from_secs(12));
+            cluster.sim.run_for(Duration::from_secs(12));
             cluster.ask(async |client| client.link_order("resume", "").await);
         }
         assert!(

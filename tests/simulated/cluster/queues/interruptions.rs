@@ -55,7 +55,7 @@ struct Scene {
 
 impl Scene {
     fn interrupt(&mut self, interruption: Interruption) {
-        let (cluster, end) = (&self.cluster, self.cluster.world.now() + PAUSE);
+        let (cluster, end) = (&self.cluster, self.cluster.sim.now() + PAUSE);
         match interruption {
             Interruption::LeaderCrash => self.restart(&[self.leader]),
             Interruption::ClusterCrash => self.restart(&[1, 2, 3]),
@@ -72,7 +72,7 @@ impl Scene {
             Interruption::AppendTime | Interruption::ClockJump => {
                 cluster.ask(async |client| client.set(1, TOPIC, TIMESTAMPS, "LogAppendTime").await);
                 if interruption == Interruption::ClockJump {
-                    cluster.world.jump_wall_clock(cluster.node(self.leader), HOUR_MS);
+                    cluster.sim.jump_wall_clock(cluster.node(self.leader), HOUR_MS);
                 }
                 self.restart(&[self.leader]);
             }
@@ -129,7 +129,7 @@ fn check(config: &'static str, interruptions: &[Interruption]) -> Result<(), Str
         assert_eq!(Worker::join(&client).await.take().await, [(0, 0)]);
         client.shard.now().saturating_since(began)
     });
-    let waited = taking.finish(&scene.cluster.world, 2 * wait);
+    let waited = taking.finish(&scene.cluster.sim, 2 * wait);
     let kind = match waited {
         _ if waited < wait => "EARLY",
         _ if waited > wait + LOSS * (interruptions.len() as u32 - 1) => "LATE",

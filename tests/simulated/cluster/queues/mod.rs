@@ -128,7 +128,7 @@ impl Workers {
             }
             Err(format!("STUCK: the share group has the start offsets and lags {lags:?}"))
         });
-        let outcome = outcome.finish(&stage.cluster.world, 20 * PROGRESS_LIMIT);
+        let outcome = outcome.finish(&stage.cluster.sim, 20 * PROGRESS_LIMIT);
         stage.history.borrow().violation.clone().map_or(outcome, Err)
     }
 }
@@ -383,7 +383,7 @@ fn run_on_table(seed: u64, is_ordered: bool) -> Result<bool, String> {
     let workers = Workers::on(&stage, TABLE);
     (0..4).try_for_each(|_| stage.round().map(drop))?;
     stage.settle()?;
-    writing.finish(&stage.cluster.world, 10 * PROGRESS_LIMIT);
+    writing.finish(&stage.cluster.sim, 10 * PROGRESS_LIMIT);
     let kept = stage.cluster.ask(async |client| {
         // A replica that compacts later may have other records, but all keep the unique keys.
         let kept = client.committed_records(TABLE, 0).await.into_iter();
@@ -426,7 +426,7 @@ fn allow_dead_letters(stage: &Stage, is_allowed: bool) {
 
 fn run(seed: u64, is_ordered: bool, mutation: Option<Mutation>) -> Result<usize, String> {
     let stage = Stage::on(Cluster::new(seed, 3), 3, 3);
-    mutation.inspect(|it| stage.cluster.world.mutate(*it));
+    mutation.inspect(|it| stage.cluster.sim.mutate(*it));
     stage.history.borrow_mut().is_light = true;
     stage.history.borrow_mut().has_keys = is_ordered;
     let workers = Workers::start(&stage);

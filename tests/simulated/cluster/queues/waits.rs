@@ -50,7 +50,7 @@ pub(super) fn queue(configs: &'static [(&str, &str)]) -> Cluster {
 
 /// Returns the time of the crash.
 pub(super) fn restart_leader(cluster: &Cluster) -> Instant {
-    let now = cluster.world.now();
+    let now = cluster.sim.now();
     cluster.crash(3, CrashKind::PowerCut);
     cluster.restart(3);
     cluster.ask(async |client| client.shard.sleep(10 * SECOND).await);

@@ -20,8 +20,7 @@ impl Operator {
         self.note_recovery(&view);
         let ledger = self.ledger.borrow();
         let has_copies = |it: &Placed| {
-            let is_corrupt =
-                |other: &usize| ledger.is_corrupt(&self.stage.cluster.world, *other, it);
+            let is_corrupt = |other: &usize| ledger.is_corrupt(&self.stage.cluster.sim, *other, it);
             let count = match &it.target {
                 // Only the replicas in sync are known to vote.
                 Some(target) => target.len().min(it.in_sync.len()),
@@ -102,7 +101,7 @@ impl Operator {
         }
         self.note(format!("node {node} starts without a disk"));
         cluster.crash(node, CrashKind::Kill);
-        let second = || cluster.world.disk_at(cluster.node(node), SECOND_DISK);
+        let second = || cluster.sim.disk_at(cluster.node(node), SECOND_DISK);
         let directories = || {
             let layout = cluster.disk(node).read_file("/data/layout")?;
             Some(wal::layout::Layout::parse(&layout).ok()?.directories)
@@ -155,7 +154,7 @@ impl Operator {
             self.supervise(clone, 4)?;
             cluster.restart(node);
         }
-        cluster.world.crash(clone, CrashKind::Kill);
+        cluster.sim.crash(clone, CrashKind::Kill);
         cluster.forget_refusals_of(CLONE);
         match cluster.starts_of(CLONE) {
             0 => Ok(()),

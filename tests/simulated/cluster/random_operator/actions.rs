@@ -37,7 +37,7 @@ impl Operator {
                 let shards = self.stage.below(1, 3) as u16;
                 self.note(format!("node {node} gets {shards} shards"));
                 self.stage.cluster.crash(node, CrashKind::Kill);
-                self.stage.cluster.world.set_shards(self.stage.cluster.node(node), shards);
+                self.stage.cluster.sim.set_shards(self.stage.cluster.node(node), shards);
             }
             Kind::ChangeSettings => self.change_settings(node),
             Kind::RecreateTopic => self.create_or_delete(),
@@ -76,7 +76,7 @@ impl Operator {
 
     fn reassign(&mut self) {
         let mut nodes: Vec<i32> = self.nodes().into_iter().map(|node| node as i32).collect();
-        nodes.sort_by_cached_key(|_| self.stage.cluster.world.random());
+        nodes.sort_by_cached_key(|_| self.stage.cluster.sim.random());
         nodes.truncate(self.stage.below(1, nodes.len() as u64) as usize);
         let partition = self.stage.below(0, PARTITIONS as u64 - 1) as usize;
         let lowest = self.ledger.borrow().replicas_min[partition].min(nodes.len());
@@ -118,20 +118,20 @@ impl Operator {
         if self.settings.borrow().is_listed(node) {
             return;
         }
-        let world = &self.stage.cluster.world;
-        let new = format!("moved{}", world.now().as_nanos());
+        let sim = &self.stage.cluster.sim;
+        let new = format!("moved{}", sim.now().as_nanos());
         self.stage.cluster.crash(node, CrashKind::Kill);
-        world.set_name(&new, Some(self.stage.cluster.node(node)));
+        sim.set_name(&new, Some(self.stage.cluster.node(node)));
         self.note(format!("node {node} is now at {new}"));
         if let Some(old) = self.settings.borrow_mut().hosts.insert(node, new) {
-            world.set_name(&old, None);
+            sim.set_name(&old, None);
         }
     }
 
     /// All nodes but one are lost, after that one has got every record. They join it with empty disks, and it fails.
     pub(super) fn force_founding(&mut self) -> Result<(), String> {
-        let (nodes, world) = (self.stage.nodes, &self.stage.cluster.world);
-        let is_corrupt = self.ledger.borrow().flaws.iter().any(|flaw| flaw.is_present(world));
+        let (nodes, sim) = (self.stage.nodes, &self.stage.cluster.sim);
+        let is_corrupt = self.ledger.borrow().flaws.iter().any(|flaw| flaw.is_present(sim));
         let has_second_disk = self.settings.borrow().has_second_disk;
         if nodes < 3 || self.nodes().len() < nodes || is_corrupt || has_second_disk {
             return Ok(());

@@ -12,7 +12,7 @@ use backup::{history, verify, Store};
 use bytes::Bytes;
 use net::batch::Batch;
 use net::builder::BatchBuilder;
-use rt::sim::{Bucket, BucketFaults, World, WorldOptions};
+use rt::sim::{Bucket, BucketFaults, SimOptions, Simulation};
 use rt::Mutation;
 use shards::config::{BucketOptions, ObjectSizes, Options};
 
@@ -105,7 +105,7 @@ fn compare(cluster: &Cluster, acknowledged: &Acknowledged) -> Result<(), String>
             }
         }
     });
-    cluster.world.run_until(|_| done.get(), 2 * LIMIT);
+    cluster.sim.run_until(|_| done.get(), 2 * LIMIT);
     let first = missing.borrow().keys().next().copied();
     match (wrong.take(), first) {
         (Some(offset), _) => {
@@ -130,9 +130,9 @@ pub(super) fn newest_point(bucket: &Bucket) -> Summary {
 
 /// Why a point cannot be restored whole.
 fn damage(bucket: &Bucket, point: u64) -> Option<String> {
-    let (world, found) = (World::new(0, WorldOptions::default()), Rc::new(RefCell::new(None)));
+    let (sim, found) = (Simulation::new(0, SimOptions::default()), Rc::new(RefCell::new(None)));
     let (told, bucket) = (found.clone(), copy_of(bucket));
-    world.add_node("operator", 1, move |shard| {
+    sim.add_node("operator", 1, move |shard| {
         let (told, store) = (told.clone(), Store::new(&shard, Arc::new(bucket.clone())));
         async move {
             let damage = async {
@@ -142,7 +142,7 @@ fn damage(bucket: &Bucket, point: u64) -> Option<String> {
             told.replace(Some(damage.await));
         }
     });
-    world.run_until(|_| found.borrow().is_some(), LIMIT);
+    sim.run_until(|_| found.borrow().is_some(), LIMIT);
     found.take().filter(|it| *it != Ok(Vec::new())).map(|it| format!("{it:.300?}"))
 }
 
@@ -154,7 +154,7 @@ pub(super) fn flipped(object: &Bytes) -> Bytes {
     bytes.into()
 }
 
-/// One empty node in another world that has this bucket, and that has tried a restore. Gives the response.
+/// One empty node in another simulation that has this bucket, and that has tried a restore. Gives the response.
 pub(super) fn restore_elsewhere(
     seed: u64,
     bucket: &Bucket,
@@ -165,9 +165,9 @@ pub(super) fn restore_elsewhere(
     let other = Cluster::with_network(seed, &[Duration::ZERO], false, move |node, nodes| {
         with_bucket(options(node, nodes), &bucket)
     });
-    mutation.inspect(|it| other.world.mutate(*it));
+    mutation.inspect(|it| other.sim.mutate(*it));
     other.await_starts(1);
-    let (path, until) = (format!("/backup/restore?{query}"), other.world.now() + LIMIT / 4);
+    let (path, until) = (format!("/backup/restore?{query}"), other.sim.now() + LIMIT / 4);
     let response = Rc::new(RefCell::new(String::new()));
     let told = response.clone();
     let done = other.begin_client(move |client| {
@@ -182,7 +182,7 @@ pub(super) fn restore_elsewhere(
             }
         }
     });
-    other.world.run_until(|_| done.get(), LIMIT);
+    other.sim.run_until(|_| done.get(), LIMIT);
     (other, response.take())
 }
 
@@ -342,7 +342,7 @@ impl Operator {
         if is_damaged && self.stage.below(0, 1) == 0 {
             objects.iter().find(is_tiered).into_iter().for_each(|(key, _)| copy.tamper(key, None));
         }
-        let seed = self.stage.cluster.world.random();
+        let seed = self.stage.cluster.sim.random();
         let (restored, response) = restore_elsewhere(seed, &copy, "take_over=true", self.mutation);
         match response.lines().last().unwrap_or_default() {
             _ if response.starts_with("HTTP/1.1 200") => compare(&restored, &self.tiered)

@@ -18,7 +18,7 @@ impl Operator {
             Kind::LostObject => self.lose_object(bucket),
             Kind::CopiedCluster => self.copy_cluster(bucket)?,
             Kind::Takeover => {
-                let seed = self.stage.cluster.world.random();
+                let seed = self.stage.cluster.sim.random();
                 let (staging, _) = restore_elsewhere(
                     seed,
                     bucket,
@@ -91,7 +91,7 @@ impl Operator {
         bucket.tamper(key, (!is_deleted).then(|| flipped(&objects[key])));
     }
 
-    /// Copies of all disks start in another world, at once or as the disks of a moment ago.
+    /// Copies of all disks start in another simulation, at once or as the disks of a moment ago.
     fn copy_cluster(&mut self, bucket: &Bucket) -> Result<(), String> {
         let (cluster, nodes) = (&self.stage.cluster, self.stage.nodes);
         let images = |node| {
@@ -111,23 +111,23 @@ impl Operator {
         self.stage.run_for(0, 8_000 * self.stage.below(0, 1))?;
         let is_stale = has_new_points();
         let (settings, times) = (self.settings.clone(), vec![Duration::ZERO; nodes]);
-        let copy = Cluster::with_network(cluster.world.random(), &times, false, move |node, _| {
+        let copy = Cluster::with_network(cluster.sim.random(), &times, false, move |node, _| {
             settings.borrow().of(node)
         });
-        self.mutation.inspect(|it| copy.world.mutate(*it));
+        self.mutation.inspect(|it| copy.sim.mutate(*it));
         for (node, images) in (1..).zip(images) {
             let id = copy.node(node);
-            copy.world.disk(id).replace(&images[0]);
+            copy.sim.disk(id).replace(&images[0]);
             images
                 .get(1)
                 .into_iter()
-                .for_each(|image| copy.world.disk_at(id, SECOND_DISK).replace(image));
+                .for_each(|image| copy.sim.disk_at(id, SECOND_DISK).replace(image));
             self.settings
                 .borrow()
                 .hosts
                 .get(&node)
                 .into_iter()
-                .for_each(|host| copy.world.set_name(host, Some(id)));
+                .for_each(|host| copy.sim.set_name(host, Some(id)));
             if cluster.is_dead(node) {
                 copy.crash(node, CrashKind::Kill);
             }
@@ -141,7 +141,7 @@ impl Operator {
 
     /// The nodes get an empty prefix, and the objects are copied there only later.
     fn move_prefix(&mut self, old: &Bucket) -> Result<(), String> {
-        let new = Bucket::with_prefix(&self.stage.cluster.world.random().to_string());
+        let new = Bucket::with_prefix(&self.stage.cluster.sim.random().to_string());
         self.settings.borrow_mut().bucket = Some(new.clone());
         self.restart_all();
         self.stage.run_for(3_000, 12_000)?;
@@ -179,5 +179,5 @@ fn write_for_a_while(other: &Cluster) {
             client.shard.sleep(Duration::from_millis(50)).await;
         }
     });
-    other.world.run_for(Duration::from_secs(9));
+    other.sim.run_for(Duration::from_secs(9));
 }

@@ -100,7 +100,7 @@ pub(super) fn run(
     mutation: Option<Mutation>,
 ) -> Result<Duration, String> {
     let place = Neighbourhood::new(seed);
-    mutation.inspect(|it| place.cluster.world.mutate(*it));
+    mutation.inspect(|it| place.cluster.sim.mutate(*it));
     place.host_neighbours(troubles)?;
     for trouble in troubles {
         place.note(format!("{trouble:?}"));
@@ -115,7 +115,7 @@ pub(super) fn run(
         place.dismiss_neighbours()?;
     }
     returned::check(&place.cluster, &[1, 2, 3], &returned::STATE)?;
-    Ok(place.cluster.world.now() - rt::Instant::ZERO)
+    Ok(place.cluster.sim.now() - rt::Instant::ZERO)
 }
 
 impl Neighbourhood {
@@ -128,7 +128,7 @@ impl Neighbourhood {
         });
         for node in 1..=3 {
             cluster.crash(node, CrashKind::Kill);
-            cluster.world.set_shards(cluster.node(node), shards);
+            cluster.sim.set_shards(cluster.node(node), shards);
             cluster.restart(node);
         }
         cluster.await_starts(1);
@@ -196,14 +196,14 @@ impl Neighbourhood {
     pub fn dismiss_neighbours(&self) -> Result<(), String> {
         self.run_for(Duration::ZERO)?;
         for job in self.clients.borrow_mut().drain(1..) {
-            self.cluster.world.crash(job.node, CrashKind::Kill);
+            self.cluster.sim.crash(job.node, CrashKind::Kill);
         }
         Ok(())
     }
 
     pub fn run_for(&self, time: Duration) -> Result<(), String> {
-        let (world, mut clients) = (&self.cluster.world, self.clients.borrow_mut());
-        world.run_for(time);
+        let (sim, mut clients) = (&self.cluster.sim, self.clients.borrow_mut());
+        sim.run_for(time);
         let ended = clients.iter().position(Job::is_done);
         ended.and_then(|at| clients.remove(at).take()).map_or(Ok(()), Err)
     }

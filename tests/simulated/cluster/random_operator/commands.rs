@@ -62,7 +62,7 @@ impl Operator {
             let (told, shard, asking) = (told.clone(), client.shard.clone(), command(client, node));
             async move { drop(told.replace(shard.timeout(TIMEOUT, asking).await.ok().flatten())) }
         });
-        self.stage.cluster.world.run_until(|_| done.get(), 2 * TIMEOUT);
+        self.stage.cluster.sim.run_until(|_| done.get(), 2 * TIMEOUT);
         response.take()
     }
 

@@ -125,7 +125,7 @@ impl Operator {
 
     /// `closed` has the bytes of the file if that is a closed segment.
     fn can_corrupt(&self, partition: &Placed, node: usize, closed: Option<&[u8]>) -> bool {
-        let (ledger, world) = (self.ledger.borrow(), &self.stage.cluster.world);
+        let (ledger, sim) = (self.ledger.borrow(), &self.stage.cluster.sim);
         // A node re-replicates a partition only once in ten minutes. A reassignment trusts the
         // copy that it has just made, and has an unknown number of voters.
         let is_repeated =
@@ -136,7 +136,7 @@ impl Operator {
         let others = || partition.replicas.iter().copied().filter(|other| *other != node);
         let is_lost = |other: usize| ledger.recovering == Some(other);
         let intact: Vec<usize> = others()
-            .filter(|it| !is_lost(*it) && !ledger.is_corrupt(world, *it, partition))
+            .filter(|it| !is_lost(*it) && !ledger.is_corrupt(sim, *it, partition))
             .collect();
         let count = partition.replicas.len();
         if 2 * intact.len() > count || (count, intact.len()) == (2, 1) {
@@ -146,10 +146,10 @@ impl Operator {
             && ledger
                 .flaws
                 .iter()
-                .all(|it| !partition.has_file(&it.file) || it.is_in_closed_segment(world));
+                .all(|it| !partition.has_file(&it.file) || it.is_in_closed_segment(sim));
         let batches = closed.map(|it| acknowledged_batches(it, &self.stage.history.borrow()));
         let has_records = |other: &usize| {
-            batches.iter().flatten().all(|batch| holds(world, *other, "log", &batch.1))
+            batches.iter().flatten().all(|batch| holds(sim, *other, "log", &batch.1))
         };
         all_run && closed.is_some() && intact.iter().any(has_records)
     }

@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use net::batch::Batch;
-use rt::sim::{Disk, NodeId, Removal, World};
+use rt::sim::{Disk, NodeId, Removal, Simulation};
 
 use super::commands::Placed;
 use crate::cluster::faults::{Stage, PARTITIONS};
@@ -55,34 +55,33 @@ impl Ledger {
         let ledger = Ledger { nodes, replicas_min, ..Ledger::default() };
         let ledger = Rc::new(RefCell::new(ledger));
         let known = ledger.clone();
-        stage.cluster.world.watch_removals("log", move |world, removals| {
+        stage.cluster.sim.watch_removals("log", move |sim, removals| {
             let mut history = history.borrow_mut();
             let checked =
-                removals.iter().try_for_each(|it| known.borrow().check(world, &history, it));
+                removals.iter().try_for_each(|it| known.borrow().check(sim, &history, it));
             checked.unwrap_or_else(|what| history.violate(what));
         });
         ledger
     }
 
-    fn check(&self, world: &World, history: &History, removal: &Removal) -> Result<(), String> {
+    fn check(&self, sim: &Simulation, history: &History, removal: &Removal) -> Result<(), String> {
         let remover = usize::from(removal.node.0) + 1;
         let batches = acknowledged_batches(&removal.bytes, history);
         self.deletions.set(self.deletions.get() + u64::from(!batches.is_empty()));
         // Logs have no gaps, so the last batch has the fewest copies.
         for (partition, batch) in [batches.first(), batches.last()].into_iter().flatten() {
-            let has = |node: &usize| {
-                ["log", "kept", "wal"].iter().any(|it| holds(world, *node, it, batch))
-            };
+            let has =
+                |node: &usize| ["log", "kept", "wal"].iter().any(|it| holds(sim, *node, it, batch));
             let holders: Vec<usize> = (1..=self.nodes).filter(has).collect();
             let is_destroyed = |node: &usize| {
                 [self.recovering, self.unmounted].contains(&Some(*node))
-                    || self.flaws.iter().any(|it| it.node == *node && it.is_present(world))
+                    || self.flaws.iter().any(|it| it.node == *node && it.is_present(sim))
             };
             let others = (1..=self.nodes).filter(|it| *it != remover && !holders.contains(it));
             let copies = holders.len() + others.filter(is_destroyed).count();
             // The remover's own write-ahead log has lost its meaning for this replica.
-            let is_stale = holders.contains(&remover) && !holds(world, remover, "log", batch);
-            let stale = usize::from(is_stale && self.is_last_file(world, remover, removal));
+            let is_stale = holders.contains(&remover) && !holds(sim, remover, "log", batch);
+            let stale = usize::from(is_stale && self.is_last_file(sim, remover, removal));
             // The other one of two replicas suffices if the disk has no space for a second copy.
             let needed = self.replicas_min[*partition].div_ceil(2);
             if holders.len() == stale || copies - stale < needed {
@@ -98,8 +97,8 @@ impl Ledger {
 
     /// Whether a removal has left no file in its directory, and no successor on the node needs the
     /// write-ahead log: the replica is gone.
-    fn is_last_file(&self, world: &World, node: usize, removal: &Removal) -> bool {
-        let mut files = disks(world, node).into_iter().flat_map(|disk| disk.files());
+    fn is_last_file(&self, sim: &Simulation, node: usize, removal: &Removal) -> bool {
+        let mut files = disks(sim, node).into_iter().flat_map(|disk| disk.files());
         // The directory of replaced files is named <topic>.<partition>.<replica>.
         let replaced = removal.path.to_str().and_then(|path| path.split_once("damaged/replaced/"));
         let home = replaced.map(|(_, name)| PathBuf::from_iter(name.split('.').take(2)));
@@ -110,16 +109,16 @@ impl Ledger {
     }
 
     /// Whether the files of a replica have a flaw now.
-    pub fn is_corrupt(&self, world: &World, node: usize, partition: &Placed) -> bool {
+    pub fn is_corrupt(&self, sim: &Simulation, node: usize, partition: &Placed) -> bool {
         let mut own =
             self.flaws.iter().filter(|it| it.node == node && partition.has_file(&it.file));
-        own.any(|flaw| flaw.is_present(world))
+        own.any(|flaw| flaw.is_present(sim))
     }
 }
 
 impl Flaw {
-    pub fn is_present(&self, world: &World) -> bool {
-        disks(world, self.node).iter().any(|disk| match self.flipped {
+    pub fn is_present(&self, sim: &Simulation) -> bool {
+        disks(sim, self.node).iter().any(|disk| match self.flipped {
             Some(byte) => disk
                 .salvage_file(&self.file)
                 .is_some_and(|bytes| bytes.get(self.position as usize) == Some(&byte)),
@@ -128,19 +127,19 @@ impl Flaw {
     }
 
     /// True if it is gone, too.
-    pub fn is_in_closed_segment(&self, world: &World) -> bool {
+    pub fn is_in_closed_segment(&self, sim: &Simulation) -> bool {
         let is_segment = |file: &PathBuf| file.extension().is_some_and(|it| it == "log");
-        let mut files = disks(world, self.node).into_iter().flat_map(|disk| disk.files());
+        let mut files = disks(sim, self.node).into_iter().flat_map(|disk| disk.files());
         let is_later = |file: PathBuf| {
             is_segment(&file) && file.parent() == self.file.parent() && file > self.file
         };
-        !self.is_present(world) || is_segment(&self.file) && files.any(is_later)
+        !self.is_present(sim) || is_segment(&self.file) && files.any(is_later)
     }
 }
 
-/// Brokers are the first nodes of the world.
-fn disks(world: &World, node: usize) -> Vec<Disk<'_>> {
-    world.disks(NodeId(node as u16 - 1))
+/// Brokers are the first nodes of the simulation.
+fn disks(sim: &Simulation, node: usize) -> Vec<Disk<'_>> {
+    sim.disks(NodeId(node as u16 - 1))
 }
 
 /// The intact batches of a segment that were acknowledged, each with its partition. Staged batches
@@ -161,12 +160,12 @@ pub(super) fn acknowledged_batches(segment: &[u8], history: &History) -> Vec<(us
 }
 
 /// Whether any file with this extension on a node contains a batch intact.
-pub(super) fn holds(world: &World, node: usize, extension: &str, batch: &[u8]) -> bool {
-    has_bytes(world, node, extension, &batch[CRC_AT..])
+pub(super) fn holds(sim: &Simulation, node: usize, extension: &str, batch: &[u8]) -> bool {
+    has_bytes(sim, node, extension, &batch[CRC_AT..])
 }
 
-pub(super) fn has_bytes(world: &World, node: usize, extension: &str, bytes: &[u8]) -> bool {
-    disks(world, node).iter().any(|disk| {
+pub(super) fn has_bytes(sim: &Simulation, node: usize, extension: &str, bytes: &[u8]) -> bool {
+    disks(sim, node).iter().any(|disk| {
         let files = disk.files().into_iter();
         let mut files = files.filter(|file| file.extension().is_some_and(|it| it == extension));
         files.any(|file| contains(&disk.salvage_file(file).unwrap_or_default(), bytes))

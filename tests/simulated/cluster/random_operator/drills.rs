@@ -128,10 +128,10 @@ impl Operator {
     /// All nodes are paused for longer than the delay, and one resumes late, but within the delay.
     fn pause_all(&mut self, before: View) -> Result<(), String> {
         let (cluster, late) = (&self.stage.cluster, self.any_node());
-        self.nodes().into_iter().for_each(|node| cluster.world.pause(cluster.node(node)));
+        self.nodes().into_iter().for_each(|node| cluster.sim.pause(cluster.node(node)));
         self.stage.run_for(DEAD_NODE_DELAY_MS, 2 * DEAD_NODE_DELAY_MS)?;
         for node in self.nodes().into_iter().filter(|node| *node != late) {
-            cluster.world.resume(cluster.node(node));
+            cluster.sim.resume(cluster.node(node));
         }
         self.stage.run_for(2_000, DEAD_NODE_DELAY_MS - 3_000)?;
         let after = self.calm()?;

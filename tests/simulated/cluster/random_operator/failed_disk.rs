@@ -29,7 +29,7 @@ impl Operator {
             self.begin_recovery(node, "gets a new second disk");
             let cluster = &self.stage.cluster;
             cluster.crash(node, CrashKind::Kill);
-            let disk = cluster.world.disk_at(cluster.node(node), SECOND_DISK);
+            let disk = cluster.sim.disk_at(cluster.node(node), SECOND_DISK);
             cluster.replace_with_empty(&disk, SECOND_DISK);
             self.settings.borrow_mut().replaced.insert(node);
         }
@@ -41,7 +41,7 @@ impl Operator {
     fn restart_with_disk(&self, node: usize, state: DiskState) {
         let (cluster, mut settings) = (&self.stage.cluster, self.settings.borrow_mut());
         cluster.crash(node, self.stage.kind());
-        cluster.world.disk_at(cluster.node(node), SECOND_DISK).set_state(state);
+        cluster.sim.disk_at(cluster.node(node), SECOND_DISK).set_state(state);
         match state {
             DiskState::Failed => settings.offline.insert(node),
             _ => settings.offline.remove(&node),

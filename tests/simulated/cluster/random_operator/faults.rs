@@ -14,7 +14,7 @@ impl Operator {
             Kind::Crash => cluster.crash(node, stage.kind()),
             Kind::CrashAll => stage.crash_all()?,
             Kind::CrashAtAnyStep => stage.crash_at_any_moment(node)?,
-            Kind::Pause => cluster.world.pause(cluster.node(node)),
+            Kind::Pause => cluster.sim.pause(cluster.node(node)),
             Kind::Isolate => cluster.isolate(node),
             Kind::CutLinks => stage.cut_links(),
             Kind::FlappingLink => stage.flap()?,

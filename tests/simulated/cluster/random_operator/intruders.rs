@@ -29,7 +29,7 @@ impl Operator {
         cluster.crash(node, CrashKind::Kill);
         self.supervise(twin, REBOOT_SECONDS)?;
         self.stage.end_lull();
-        cluster.world.crash(twin, CrashKind::Kill);
+        cluster.sim.crash(twin, CrashKind::Kill);
         cluster.forget_refusals_of(CLONE);
         cluster.restart(node);
         match cluster.starts_of(CLONE) {
@@ -52,10 +52,10 @@ impl Operator {
         cluster.isolate(node);
         self.settings.borrow_mut().alone = Some(node);
         cluster.restart(node);
-        cluster.world.run_until(|_| cluster.starts_of(node) > starts, LIMIT);
-        cluster.world.heal_all();
+        cluster.sim.run_until(|_| cluster.starts_of(node) > starts, LIMIT);
+        cluster.sim.heal_all();
         let is_reported = (0..10).any(|_| {
-            cluster.world.run_for(Duration::from_secs(1));
+            cluster.sim.run_for(Duration::from_secs(1));
             let mut others = self.nodes().into_iter().filter(|other| *other != node);
             others
                 .all(|it| self.http_at(it, "GET", "/health".to_owned()).contains("second_cluster"))
@@ -74,8 +74,8 @@ impl Operator {
     /// Restarts a machine whenever it has exited, for so many seconds.
     pub(super) fn supervise(&self, machine: NodeId, seconds: u32) -> Result<(), String> {
         (0..seconds).try_for_each(|_| {
-            if !self.stage.cluster.world.is_running(machine) {
-                self.stage.cluster.world.restart(machine);
+            if !self.stage.cluster.sim.is_running(machine) {
+                self.stage.cluster.sim.restart(machine);
             }
             self.stage.run_for(1_000, 1_000)
         })

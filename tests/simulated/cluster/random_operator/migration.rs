@@ -33,7 +33,7 @@ impl Operator {
         let (cluster, history) = (&self.stage.cluster, self.stage.history.clone());
         let (other, trusts_clocks) =
             (start_other(cluster, self.stage.nodes), !self.kinds.contains(&Kind::ClockJump));
-        let addresses = vec![cluster.world.address(other)];
+        let addresses = vec![cluster.sim.address(other)];
         let (first, second) = cluster.ask(async move |first| {
             let second = ClusterClient { shard: first.shard.clone(), addresses };
             assert_eq!(first.create(1, INPUT, 1, 3).await, 0);
@@ -66,15 +66,15 @@ impl Operator {
             self.migration.as_ref().filter(|_| self.stage.below(0, 5) == 0)
         {
             self.note("the second cluster crashes");
-            self.stage.cluster.world.crash(*other, self.stage.kind());
-            self.stage.cluster.world.restart(*other);
+            self.stage.cluster.sim.crash(*other, self.stage.kind());
+            self.stage.cluster.sim.restart(*other);
         }
     }
 
     /// Returns the number of moves.
     pub(super) fn end_migration(&mut self) -> Result<u64, String> {
         let Some(Migration { job, .. }) = self.migration.take() else { return Ok(0) };
-        self.stage.cluster.world.run_until(|_| job.is_done(), END_LIMIT);
+        self.stage.cluster.sim.run_until(|_| job.is_done(), END_LIMIT);
         self.stage.run_for(0, 0)?;
         job.take().ok_or_else(|| {
             format!("STUCK: a move does not end: {}", self.http("GET", "/links/status".to_owned()))

@@ -244,13 +244,13 @@ impl Operator {
         let is_heavy = seed % HEAVY_EVERY == HEAVY_EVERY - 1;
         let cluster =
             Cluster::with_network(seed, &times, is_heavy, move |node, _| told.borrow().of(node));
-        mutation.into_iter().for_each(|it| cluster.world.mutate(it));
+        mutation.into_iter().for_each(|it| cluster.sim.mutate(it));
         for node in (1..=nodes).filter(|_| kinds.contains(&Kind::SecondDisk)) {
-            cluster.world.disk_at(cluster.node(node), SECOND_DISK);
+            cluster.sim.disk_at(cluster.node(node), SECOND_DISK);
         }
         let hosts: Vec<String> = (1..=nodes).map(|node| format!("broker{node}")).collect();
         let services: Vec<_> = hosts.iter().map(|host| (host.as_str(), 9093)).collect();
-        cluster.world.set_services("_chronik-raft._tcp.test.", Ok(&services));
+        cluster.sim.set_services("_chronik-raft._tcp.test.", Ok(&services));
         let stage = Stage::on(cluster, nodes, nodes.min(3));
         stage.history.borrow_mut().is_light = !is_heavy;
         stage.history.borrow_mut().has_keys = !is_heavy && seed % ORDERED_EVERY == 1;
@@ -389,7 +389,7 @@ impl Operator {
 
 /// Adds a step to the log of the brokers, for a run that fails.
 fn note(cluster: &Cluster, step: impl std::fmt::Display) {
-    let time = cluster.world.now() - rt::Instant::ZERO;
+    let time = cluster.sim.now() - rt::Instant::ZERO;
     tracing::warn!("== {:.1} s: {step}", time.as_secs_f64());
 }
 
@@ -414,7 +414,7 @@ fn run(
     with_log(|| {
         let mut operator = Operator::new(seed, nodes, kinds, mutation);
         let ((events, promotions), ledger) = (operator.run()?, operator.ledger.borrow());
-        let time = operator.stage.cluster.world.now() - rt::Instant::ZERO;
+        let time = operator.stage.cluster.sim.now() - rt::Instant::ZERO;
         Ok([
             events,
             ledger.flaws.len() as u64 - ledger.kept_flaws,

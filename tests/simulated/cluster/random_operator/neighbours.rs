@@ -91,7 +91,7 @@ impl Neighbourhood {
 
     /// The stuck topic may refuse records, so some libraries give up, or reverse their retries.
     fn judge_real_client(&self, habits: Habits, job: Job<Report>) -> Result<(), String> {
-        let report = job.finish(&self.cluster.world, 4 * STAY);
+        let report = job.finish(&self.cluster.sim, 4 * STAY);
         self.cluster.ask(async move |client| {
             let stuck = habits.flaws(&client, STUCK, &report).await;
             let healthy = habits.flaws(&client, OUTPUT, &report).await;

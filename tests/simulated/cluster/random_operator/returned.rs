@@ -45,7 +45,7 @@ pub(super) fn check(cluster: &Cluster, nodes: &[usize], more: &[&str]) -> Result
     let members: Vec<NodeId> = nodes.iter().map(|node| cluster.node(*node)).collect();
     let machines = (0..=cluster.job(async |_| ()).node.0).map(NodeId);
     for machine in machines.filter(|it| !members.contains(it)) {
-        cluster.world.crash(machine, CrashKind::Kill);
+        cluster.sim.crash(machine, CrashKind::Kill);
     }
     // Deleting a topic would remove its forgotten replicas too.
     await_none(cluster, || unowned(cluster, nodes))?;
@@ -70,7 +70,7 @@ pub(super) fn await_none(cluster: &Cluster, held: impl Fn() -> Vec<String>) -> R
         if held().is_empty() {
             return Ok(());
         }
-        cluster.world.run_for(INTERVAL);
+        cluster.sim.run_for(INTERVAL);
     }
     Err(format!("HELD: after {TIMEOUT_SECONDS} s: {:.1000}", held().join("; ")))
 }

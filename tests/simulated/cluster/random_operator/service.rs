@@ -87,7 +87,7 @@ impl Operator {
         let cluster = &self.stage.cluster;
         let reserve = self.settings.borrow().of(node).disk_reserve_bytes;
         let has_space = |_: &_| cluster.disk(node).space().available_bytes >= reserve;
-        let stays_full = |time| !cluster.world.run_until(has_space, time);
+        let stays_full = |time| !cluster.sim.run_until(has_space, time);
         let is_only_fault = self.healthy().len() + 1 == self.nodes().len();
         if self.settings.borrow().has_second_disk || !is_only_fault || !stays_full(NOTICE_FULL) {
             return Ok(());
@@ -102,10 +102,10 @@ impl Operator {
         };
         let partition = self.view().and_then(|view| view.partitions.into_iter().find(is_spared));
         let Some(partition) = partition else { return Ok(()) };
-        let value = format!("probe at {}", cluster.world.now().as_nanos());
+        let value = format!("probe at {}", cluster.sim.now().as_nanos());
         let is_stored = self.accepts_value(&partition, LATENCY_MAX, value.clone())
             && stays_full(LATENCY_MAX)
-            && has_bytes(&cluster.world, node, "wal", value.as_bytes());
+            && has_bytes(&cluster.sim, node, "wal", value.as_bytes());
         match is_stored {
             true => {
                 Err(format!("RESERVE: node {node} is full, but stores a record of {partition:?}"))

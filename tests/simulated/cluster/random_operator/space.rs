@@ -91,8 +91,8 @@ impl Neighbourhood {
             }
         }
         self.cluster.ask(async |client| change_metadata(&client).await);
-        self.run_for(Duration::from_millis(self.cluster.world.random() % 1_000))?;
-        match self.cluster.world.random() % 3 {
+        self.run_for(Duration::from_millis(self.cluster.sim.random() % 1_000))?;
+        match self.cluster.sim.random() % 3 {
             0 => self.cluster.crash(VICTIM, rt::sim::CrashKind::PowerCut),
             _ => self.cluster.stop(VICTIM),
         }

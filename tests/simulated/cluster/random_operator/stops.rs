@@ -63,18 +63,18 @@ impl Operator {
             self.move_onto(node, faulty);
         }
         let stalled = [None, Some(node), Some(self.any_node())][self.stage.below(0, 2) as usize];
-        let (world, stalled) =
-            (&self.stage.cluster.world, stalled.map(|it| (it, self.stage.cluster.node(it))));
+        let (sim, stalled) =
+            (&self.stage.cluster.sim, stalled.map(|it| (it, self.stage.cluster.node(it))));
         if let Some((stalled, machine)) = stalled {
             self.note(format!("node {stalled} stalls"));
-            world.pause(machine);
+            sim.pause(machine);
             self.stage.run_for(1, 4_000)?;
         }
         let mut asked = self.healthy();
         asked.retain(|other| stalled.is_none_or(|(stalled, _)| stalled != *other));
         let path = format!("/cluster/allow-stop?node={node}");
         let response = self.pick(&asked).map(|asked| self.http_at(asked, "POST", path));
-        stalled.inspect(|(_, machine)| world.resume(*machine));
+        stalled.inspect(|(_, machine)| sim.resume(*machine));
         let decision =
             response.as_ref().and_then(|it| it.split_once("\r\n\r\n")).unwrap_or_default().1;
         self.note(format!("may node {node} stop? {decision:.300}"));
@@ -165,7 +165,7 @@ impl Operator {
 pub(super) fn drill(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     with_log(|| {
         let mut operator = Operator::new(seed, 5, Vec::new(), None);
-        mutation.into_iter().for_each(|it| operator.stage.cluster.world.mutate(it));
+        mutation.into_iter().for_each(|it| operator.stage.cluster.sim.mutate(it));
         operator.stage.run_for(3_000, 3_000)?;
         operator.allowed_stops()?;
         operator.calm().map(drop)

@@ -61,11 +61,11 @@ impl Neighbourhood {
     /// A follower misses short records in many partitions, one of which has a long log.
     pub(super) fn catch_up(&self) -> Result<(), String> {
         self.create("sensors", SENSORS, &[1, 2, 3], &[]);
-        let (world, victim) = (&self.cluster.world, self.cluster.node(VICTIM));
+        let (sim, victim) = (&self.cluster.sim, self.cluster.node(VICTIM));
         for added in ADDED {
             self.fill(1, "sensors", added / 3, BATCH_BYTES);
             self.run_for(6 * SECOND)?;
-            world.pause(victim);
+            sim.pause(victim);
             let missed = self.cluster.ask(async |client| {
                 let records = batch(&client, 1);
                 let batches = (0..SENSORS).map(|partition| (partition, records.clone()));
@@ -80,7 +80,7 @@ impl Neighbourhood {
                 (READINGS * SENSORS as usize * records.len()) as u64
             });
             let before = self.cluster.disk(1).read_bytes();
-            world.resume(victim);
+            sim.resume(victim);
             self.cluster.ask(async |client| client.in_sync(1, "sensors", &[1, 2, 3]).await);
             let read = self.cluster.disk(1).read_bytes() - before;
             self.bound("a catch-up reads", read, 20 * missed + READ_SLACK_BYTES)?;

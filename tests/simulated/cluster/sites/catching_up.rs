@@ -34,20 +34,20 @@ fn with_gap(plan: Plan, batches: usize, settings: &'static [(&str, &str)]) -> Cl
             );
         }
     });
-    cluster.world.run_for(seconds(12));
+    cluster.sim.run_for(seconds(12));
     cluster
 }
 
 /// Starts node 3. Gives the time in which its disk receives the middle 80% of the batches.
 fn catch_up(cluster: &Cluster, batches: usize) -> Duration {
-    let (world, written) = (&cluster.world, || cluster.disk(3).written_bytes() as usize);
-    let (before, began) = (written(), world.now());
+    let (sim, written) = (&cluster.sim, || cluster.disk(3).written_bytes() as usize);
+    let (before, began) = (written(), sim.now());
     let has = |percent: usize| {
         while written() - before < batches * BATCH_BYTES * percent / 100 {
-            assert!(world.now() - began < seconds(60), "it does not catch up");
-            world.run_for(ms(5));
+            assert!(sim.now() - began < seconds(60), "it does not catch up");
+            sim.run_for(ms(5));
         }
-        world.now()
+        sim.now()
     };
     cluster.restart(3);
     let first = has(10);
@@ -77,7 +77,7 @@ fn a_distant_site_gets_12_mb_in_two_round_trips_while_clients_write() {
     let run = |plan: Plan| {
         let cluster = with_gap(plan, BATCHES, &[]);
         let load = Load::start(&cluster, WRITES);
-        cluster.world.run_for(seconds(2));
+        cluster.sim.run_for(seconds(2));
         let (_, before) = load.latencies();
         let took = catch_up(&cluster, BATCHES);
         let (_, during) = load.latencies();
@@ -113,10 +113,10 @@ fn the_limit_holds_and_a_site_still_gains_on_clients_that_write_faster() {
         let plan = Plan::new(FAR_MS).tuned(|it| it.replication.catch_up_bytes_per_second = 500_000);
         let cluster = with_gap(plan, BATCHES, &[]);
         let _load = writes.map(|rate| Load::start(&cluster, rate));
-        let since = cluster.world.now();
+        let since = cluster.sim.now();
         cluster.revive(3);
         cluster.ask(async |client| client.in_sync(1, TOPIC, &[1, 2, 3]).await);
-        let took = cluster.world.now() - since;
+        let took = cluster.sim.now() - since;
         println!("5 MB at 500 kB/s: {took:?}");
         assert!(took > seconds(if writes.is_some() { 4 } else { 9 }) && took < seconds(16));
     }
@@ -128,9 +128,9 @@ fn the_limit_does_not_hold_for_a_follower_that_a_new_leader_needs() {
     let cluster = with_gap(plan, 20, &[]);
     cluster.revive(3);
     cluster.crash(1, CrashKind::Kill);
-    let since = cluster.world.now();
+    let since = cluster.sim.now();
     cluster.ask(async |client| client.leaders_but(2, TOPIC, 1).await);
-    assert!(cluster.world.now() - since < seconds(5));
+    assert!(cluster.sim.now() - since < seconds(5));
 }
 
 #[test]
@@ -144,12 +144,12 @@ fn compacted_batches_are_copied_in_large_chunks() {
     ];
     let time = |plan: Plan| {
         let cluster = with_gap(plan, BATCHES + 2, &COMPACTED);
-        cluster.world.run_for(seconds(40));
+        cluster.sim.run_for(seconds(40));
         assert!(cluster.metric(1, "chronik_compaction_read_bytes_total") > 0.0);
         cluster.revive(3);
-        let since = cluster.world.now();
+        let since = cluster.sim.now();
         cluster.ask(async |client| client.in_sync(1, TOPIC, &[1, 2, 3]).await);
-        cluster.world.now() - since
+        cluster.sim.now() - since
     };
     let far = Plan::new(FAR_MS);
     let (without, with) =

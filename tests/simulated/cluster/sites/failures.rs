@@ -38,10 +38,10 @@ impl Trial {
 
     /// Runs for a time, and gives the longest pause of writes in it.
     fn pause_in(&self, time: Duration) -> Duration {
-        let world = &self.stage.cluster.world;
-        let since = world.now();
-        world.run_for(time);
-        self.load.pause(since, world.now())
+        let sim = &self.stage.cluster.sim;
+        let since = sim.now();
+        sim.run_for(time);
+        self.load.pause(since, sim.now())
     }
 
     fn assert_led_by(&self, node: usize) {
@@ -58,7 +58,7 @@ impl Trial {
             .unwrap();
         assert!(stage.history.borrow().acknowledged() > 20);
         self.load.end();
-        stage.cluster.world.run_for(time);
+        stage.cluster.sim.run_for(time);
         self.assert_led_by(node);
     }
 }
@@ -121,13 +121,13 @@ fn a_site_that_flaps_stops_writes_only_once() {
     for round in 0..3 {
         cluster.isolate(1);
         assert!(trial.pause_in(seconds(20)) <= if round == 0 { seconds(3) } else { ms(200) });
-        cluster.world.heal_all();
+        cluster.sim.heal_all();
         assert!(trial.pause_in(seconds(20)) <= ms(200));
         trial.assert_led_by(2);
     }
     trial.load.end();
     // After two relapses it must be in sync for two minutes.
-    cluster.world.run_for(seconds(90));
+    cluster.sim.run_for(seconds(90));
     trial.assert_led_by(2);
     trial.finish(1, seconds(20));
 }
@@ -144,7 +144,7 @@ fn links_that_are_slower_than_the_clients_slow_those_down() {
     let flood =
         Load::start(cluster, Rate { producers: 10, batch_bytes: 100_000, ..Rate::trickle(3) });
     for _ in 0..5 {
-        cluster.world.run_for(seconds(1));
+        cluster.sim.run_for(seconds(1));
         let used = cluster.metric(1, "chronik_request_memory_bytes");
         // Short requests are always read.
         assert!(used < 1.1 * REQUEST_MEMORY_BYTES as f64, "{used}");

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ::gossip::{Member, Options, Timing, View};
-use rt::sim::{CrashKind, Link, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, Link, NodeId, SimOptions, Simulation};
 use rt::Shard;
 use shards::config::Timings;
 use uuid::Uuid;
@@ -14,7 +14,7 @@ use super::{ms, near, seconds};
 
 /// Three nodes.
 struct Pool {
-    world: World,
+    sim: Simulation,
     nodes: Vec<NodeId>,
     seen: Rc<Seen>,
 }
@@ -30,10 +30,10 @@ struct Seen {
 impl Pool {
     /// Their links have 20% jitter.
     fn new(round_trip: Duration, loss_per_million: u32, timings: Timings) -> Pool {
-        let (world, seen) = (World::new(1, WorldOptions::default()), Rc::<Seen>::default());
+        let (sim, seen) = (Simulation::new(1, SimOptions::default()), Rc::<Seen>::default());
         let add = |node| {
             let seen = seen.clone();
-            world.add_node(&format!("node{node}"), 1, move |shard| {
+            sim.add_node(&format!("node{node}"), 1, move |shard| {
                 talk(shard, node, timings, seen.clone())
             })
         };
@@ -42,14 +42,14 @@ impl Pool {
             Link { jitter_percent: 20, loss_per_million, ..Link::with_round_trip(round_trip) };
         for (from, to) in nodes.iter().flat_map(|from| nodes.iter().map(move |to| (*from, *to))) {
             if from != to {
-                world.set_link(from, to, link);
+                sim.set_link(from, to, link);
             }
         }
-        Pool { world, nodes, seen }
+        Pool { sim, nodes, seen }
     }
 
     fn losses_in(&self, time: Duration) -> usize {
-        self.world.run_for(time);
+        self.sim.run_for(time);
         self.seen.losses.take()
     }
 }
@@ -82,7 +82,7 @@ fn only_a_node_that_is_gone_is_lost_although_a_fifth_of_all_datagrams_is() {
     assert!(Pool::new(ms(80), 200_000, near()).losses_in(seconds(900)) > 0);
     let pool = Pool::new(ms(80), 200_000, Timings::for_round_trip(ms(80)));
     assert_eq!(pool.losses_in(seconds(900)), 0);
-    pool.world.crash(pool.nodes[0], CrashKind::PowerCut);
+    pool.sim.crash(pool.nodes[0], CrashKind::PowerCut);
     assert_eq!(pool.losses_in(seconds(5)), 2);
 }
 
@@ -94,7 +94,7 @@ fn distant_addresses_count_as_reached_after_the_first_call() {
         [(timings.response_wait, true), (near().response_wait, false)]
     {
         let pool = Pool::new(ms(160), 0, Timings { response_wait, ..timings });
-        pool.world.run_for(ms(700));
+        pool.sim.run_for(ms(700));
         assert_eq!(pool.seen.responded.get() == 3, is_in_time);
     }
 }

@@ -20,7 +20,7 @@ fn the_default_holds_for_all_groups_unless_a_topic_has_a_list() {
         client.set(1, TOPIC, KEY, "nowhere, ams").await;
         client.shows(1, "/cluster/status", "names the rack nowhere, which no node has").await;
     });
-    cluster.world.run_for(seconds(7));
+    cluster.sim.run_for(seconds(7));
     assert_eq!((cluster.leaders(1), cluster.controller(1)), (vec![2; 3], 3));
     cluster.ask(async |client| {
         client.set(1, TOPIC, KEY, "").await;
@@ -40,11 +40,11 @@ fn a_site_gets_its_leaders_back_after_thirty_seconds_and_later_after_a_relapse()
             (vec![3; 3], 3),
             "it has handed over"
         );
-        cluster.world.run_for(seconds(1));
+        cluster.sim.run_for(seconds(1));
         cluster.revive(1);
-        cluster.world.run_for(seconds(probation - 2));
+        cluster.sim.run_for(seconds(probation - 2));
         assert_eq!((cluster.leaders(2), cluster.controller(2)), (vec![3; 3], 3));
-        cluster.world.run_for(seconds(6));
+        cluster.sim.run_for(seconds(6));
         assert_eq!((cluster.leaders(2), cluster.controller(2)), (vec![1; 3], 1));
     }
 }
@@ -54,13 +54,13 @@ fn a_stopping_node_passes_over_a_preferred_site_that_lags() {
     let plan = Plan::new(TRIANGLE_MS);
     let cluster = plan.with_topic("fra,ams", 1);
     let slow = Link { bytes_per_second: Some(200_000), ..plan.link(1, 2).unwrap() };
-    cluster.world.set_link(cluster.node(1), cluster.node(2), slow);
+    cluster.sim.set_link(cluster.node(1), cluster.node(2), slow);
     let load = Load::start(&cluster, Rate { batch_bytes: 80_000, ..Rate::trickle(1) });
-    cluster.world.run_for(seconds(3));
-    let since = cluster.world.now();
+    cluster.sim.run_for(seconds(3));
+    let since = cluster.sim.now();
     cluster.stop(1);
-    cluster.world.run_for(seconds(2));
-    assert!(load.pause(since, cluster.world.now()) < seconds(1));
+    cluster.sim.run_for(seconds(2));
+    assert!(load.pause(since, cluster.sim.now()) < seconds(1));
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_node_names_the_leaders_at_the_other_end_of_a_cut_link() {
     let cluster = Plan::new(TRIANGLE_MS).with_topic("lon,ams", 3);
     cluster.block(1, 3);
     cluster.block(3, 1);
-    cluster.world.run_for(seconds(15));
+    cluster.sim.run_for(seconds(15));
     cluster.ask(async |client| {
         assert_eq!(client.create(2, "meanwhile", 3, 3).await, 0);
         for topic in [TOPIC, "meanwhile"] {
@@ -77,7 +77,7 @@ fn a_node_names_the_leaders_at_the_other_end_of_a_cut_link() {
         assert_eq!(client.metadata(1).await.brokers.len(), 3);
     });
     cluster.crash(3, CrashKind::PowerCut);
-    cluster.world.run_for(seconds(6));
+    cluster.sim.run_for(seconds(6));
     assert_eq!(cluster.ask(async |client| client.metadata(1).await.brokers.len()), 2);
 }
 
@@ -93,7 +93,7 @@ fn an_operator_moves_leaders_by_the_same_order_and_at_once() {
     });
     assert_eq!(cluster.controller(1), 3, "it stays where the operator has put it");
     cluster.crash(1, CrashKind::Kill);
-    cluster.world.run_for(seconds(2));
+    cluster.sim.run_for(seconds(2));
     cluster.revive(1);
     cluster.ask(async |client| {
         client.in_sync(2, TOPIC, &[1, 2, 3]).await;

@@ -71,7 +71,7 @@ impl Load {
             let all: Vec<_> = (0..count).map(producer).collect();
             async move { drop(rt::join_all(all).await) }
         });
-        cluster.world.run_for(ms(1000));
+        cluster.sim.run_for(ms(1000));
         load.shared.responses.take();
         load
     }

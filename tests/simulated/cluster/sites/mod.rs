@@ -122,7 +122,7 @@ impl Plan {
             assert_eq!(client.alter(1, ALL_BROKERS, "leader.racks", racks).await, 0);
             assert_eq!(client.create(1, TOPIC, partitions, 3).await, 0);
         });
-        cluster.world.run_for(seconds(10));
+        cluster.sim.run_for(seconds(10));
         cluster
     }
 }

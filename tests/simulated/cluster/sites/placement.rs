@@ -49,15 +49,15 @@ fn replicas_end_up_in_three_sites_also_if_one_was_down() {
 
     let lost = [3, 6, 9];
     lost.iter().for_each(|node| cluster.crash(*node, CrashKind::Kill));
-    cluster.world.run_for(seconds(3));
+    cluster.sim.run_for(seconds(3));
     assert_risks(&cluster, [(false, 9), (false, 9), (true, 0)]);
     cluster.ask(async |client| assert_eq!(client.create(1, "meanwhile", 18, 3).await, 0));
     lost.iter().for_each(|node| cluster.revive(*node));
-    cluster.world.run_for(seconds(5));
+    cluster.sim.run_for(seconds(5));
     assert_eq!(cluster.metric(1, TOO_FEW_RACKS), 18.0);
     assert_risks(&cluster, [(true, 9), (true, 9), (true, 0)]);
 
-    cluster.world.run_for(seconds(320));
+    cluster.sim.run_for(seconds(320));
     assert_eq!(cluster.metric(1, TOO_FEW_RACKS), 0.0);
     assert_balanced(&cluster, 9);
     assert_risks(&cluster, [(true, 0); 3]);
@@ -76,11 +76,11 @@ fn a_site_is_needed_while_the_others_do_not_reach_each_other_or_have_a_full_disk
     };
     assert_eq!(verdicts(), [true; 3]);
     cluster.block(2, 3);
-    cluster.world.run_for(seconds(3));
+    cluster.sim.run_for(seconds(3));
     assert_eq!(verdicts(), [true, false, true], "ams, fra, lon");
-    cluster.world.heal_all();
+    cluster.sim.heal_all();
     let space = cluster.disk(3).space();
     cluster.disk(3).set_capacity(space.total_bytes - space.available_bytes + (300 << 10));
-    cluster.world.run_for(seconds(5));
+    cluster.sim.run_for(seconds(5));
     assert_eq!(verdicts(), [false, false, true]);
 }

@@ -15,7 +15,7 @@ fn a_produce_takes_the_round_trip_to_the_nearest_site() {
     for (rack, nearest) in [("fra", ms(30)), ("ams", ms(30)), ("lon", ms(50))] {
         let cluster = Plan::new(TRIANGLE_MS).with_topic(rack, 3);
         let load = Load::start(&cluster, Rate { producers: 5, ..Rate::trickle(3) });
-        cluster.world.run_for(seconds(5));
+        cluster.sim.run_for(seconds(5));
         let (p50, p99) = load.latencies();
         println!("{rack}: p50 {p50:?}, p99 {p99:?}");
         assert!(nearest < p50 && p50 <= nearest + ms(5) && p99 <= nearest + ms(25));
@@ -29,7 +29,7 @@ fn a_thousand_appends_a_second_wait_for_no_other() {
         let cluster = plan.with_topic("fra", 1);
         let load =
             Load::start(&cluster, Rate { producers: 200, interval: ms(200), ..Rate::trickle(1) });
-        cluster.world.run_for(seconds(1));
+        cluster.sim.run_for(seconds(1));
         load.latencies().1
     };
     let far = Plan::new(FAR_MS);
@@ -64,13 +64,13 @@ fn leaders_move_to_the_next_site_within_a_second_at_80_ms() {
     for_seeds(2, |seed| {
         let cluster = Plan { seed, ..Plan::new(FAR_MS) }.with_topic("fra,lon", 30);
         let load = Load::start(&cluster, Rate { interval: ms(10), ..Rate::trickle(3) });
-        let since = cluster.world.now();
+        let since = cluster.sim.now();
         match seed % 2 {
             0 => cluster.crash(1, CrashKind::Kill),
             _ => cluster.stop(1),
         }
-        cluster.world.run_for(seconds(2));
-        let pause = load.pause(since, cluster.world.now());
+        cluster.sim.run_for(seconds(2));
+        let pause = load.pause(since, cluster.sim.now());
         println!("pause: {pause:?}");
         assert!(pause < seconds(1));
         assert_eq!(cluster.leaders(2), [3; 30]);
@@ -86,7 +86,7 @@ fn false_alarms(plan: Plan, loss_per_million: u32, time: Duration) -> (usize, us
     });
     let (before, _load) =
         (cluster.epochs(1), Load::start(&cluster, Rate { interval: ms(900), ..Rate::trickle(2) }));
-    heard(&lines, || cluster.world.run_for(time));
+    heard(&lines, || cluster.sim.run_for(time));
     let elections =
         cluster.epochs(1).iter().zip(before).map(|(now, before)| (now - before) as usize).sum();
     (elections, lines.take().iter().filter(|line| line.contains("is considered down")).count())
@@ -118,7 +118,7 @@ fn nodes_measure_the_round_trip_and_say_what_to_set() {
         }
         let cluster = heard(&lines, || {
             let cluster = plan.found();
-            cluster.world.run_for(seconds(30));
+            cluster.sim.run_for(seconds(30));
             cluster
         });
         let advice =

@@ -48,7 +48,7 @@ fn the_next_transaction_meets_no_back_off() {
     let codes = |plan: Plan| {
         let cluster = plan.with_topic("", 3);
         let codes = begin_producer(&cluster);
-        cluster.world.run_for(seconds(8));
+        cluster.sim.run_for(seconds(8));
         codes.take()
     };
     let far = Plan::new(FAR_MS);
@@ -71,9 +71,9 @@ fn the_points_of_the_backup_are_consistent_at_200_ms() {
         });
         let cluster = plan.with_topic("", 3);
         begin_producer(&cluster);
-        cluster.world.run_for(seconds(10));
+        cluster.sim.run_for(seconds(10));
         let before = points(&bucket).len();
-        cluster.world.run_for(seconds(60));
+        cluster.sim.run_for(seconds(60));
         let later = &points(&bucket)[before..];
         assert!(later.len() > 4);
         later.iter().all(|point| point.consistent == point.number)

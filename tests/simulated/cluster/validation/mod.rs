@@ -175,7 +175,7 @@ impl Inspection {
                 None => Ok(counts),
             }
         });
-        stage.cluster.world.run_until(|_| audit.is_done(), Duration::from_secs(600));
+        stage.cluster.sim.run_until(|_| audit.is_done(), Duration::from_secs(600));
         audit.take().ok_or("STUCK: the validated topic gives no verdicts")?
     }
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use net::client::{Client, ClientError};
-use rt::sim::{World, WorldOptions};
+use rt::sim::{SimOptions, Simulation};
 use security::sasl::{Credential, Hash, Mechanism};
 use security::Secret;
 use shards::config::{ListenerOptions, Options, Profile, SecurityOptions};
@@ -63,9 +63,9 @@ fn run_with<F: std::future::Future<Output = ()> + 'static>(
     let mut options = options(adjust);
     options.security.profile = profile;
     let (options, test) = (Arc::new(options), Cell::new(Some(test)));
-    let (world, is_over) = (World::new(1, WorldOptions::default()), Rc::new(Cell::new(false)));
+    let (sim, is_over) = (Simulation::new(1, SimOptions::default()), Rc::new(Cell::new(false)));
     let seen = is_over.clone();
-    world.add_node("node", shards, move |shard| {
+    sim.add_node("node", shards, move |shard| {
         let test = (shard.id().0 == 0).then(|| test.take()).flatten();
         let (options, is_over) = (options.clone(), is_over.clone());
         async move {
@@ -75,7 +75,7 @@ fn run_with<F: std::future::Future<Output = ()> + 'static>(
             is_over.set(true);
         }
     });
-    assert!(world.run_until(|_| seen.get(), 86_400 * SECOND), "the test hangs");
+    assert!(sim.run_until(|_| seen.get(), 86_400 * SECOND), "the test hangs");
 }
 
 async fn start(shard: rt::Shard, options: &Arc<Options>) -> Node {

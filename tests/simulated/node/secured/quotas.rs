@@ -4,7 +4,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, ApiVersionsRequest, HeartbeatRequest, MetadataRequest,
 };
-use rt::sim::{DiskFaults, World, WorldOptions};
+use rt::sim::{DiskFaults, SimOptions, Simulation};
 
 use super::*;
 use crate::job::Job;
@@ -94,10 +94,10 @@ async fn create(client: &mut Client, request: CreateTopicsRequest) -> i16 {
 fn partitions_count_if_their_request_times_out_but_not_if_it_is_refused() {
     // No change is durable within a millisecond.
     let disk = DiskFaults { write_ns: (2_000_000, 2_000_000), ..DiskFaults::default() };
-    let world = World::new(1, WorldOptions { disk, ..WorldOptions::default() });
+    let sim = Simulation::new(1, SimOptions { disk, ..SimOptions::default() });
     let test =
         async |shard| mutate_in_a_hurry(start(shard, &Arc::new(options(|_| {}))).await).await;
-    Job::start(&world, "node", test).finish(&world, talk::LIMIT);
+    Job::start(&sim, "node", test).finish(&sim, talk::LIMIT);
 }
 
 async fn mutate_in_a_hurry(node: Node) {

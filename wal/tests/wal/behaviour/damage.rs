@@ -7,20 +7,20 @@ use std::rc::Rc;
 
 use chronik_wal::format::{HeaderError, FILE_HEADER_BYTES, FORMAT_VERSION};
 use chronik_wal::{Damage, FileSequence, FrameNumber, Index, Recovered, Term, WalError};
-use rt::sim::{CrashKind, NodeId, World};
+use rt::sim::{CrashKind, NodeId, Simulation};
 
-use super::{world, Shared};
+use super::{simulation, Shared};
 use crate::common::{checkpoint, entry, finish, open, open_with, owner, vote, OPTIONS};
 
 /// Writes five frames of three groups, stops, and opens again after `spoil` has been at the disk.
 fn after_spoiling(
     seed: u64,
-    spoil: impl Fn(&World, NodeId, &[PathBuf]),
-) -> (World, NodeId, Shared<Option<Result<Recovered, WalError>>>) {
+    spoil: impl Fn(&Simulation, NodeId, &[PathBuf]),
+) -> (Simulation, NodeId, Shared<Option<Result<Recovered, WalError>>>) {
     let told: Shared<Option<Result<Recovered, WalError>>> = Rc::default();
     let slot = Rc::clone(&told);
     let first = RefCell::new(true);
-    let (world, node) = world(seed, move |shard| {
+    let (sim, node) = simulation(seed, move |shard| {
         let slot = Rc::clone(&slot);
         let first = first.replace(false);
         async move {
@@ -42,14 +42,14 @@ fn after_spoiling(
             }
         }
     });
-    finish(&world, node);
-    let files: Vec<PathBuf> = world.disk(node).files();
+    finish(&sim, node);
+    let files: Vec<PathBuf> = sim.disk(node).files();
     let logs: Vec<PathBuf> =
         files.into_iter().filter(|path| path.extension().is_some_and(|end| end == "wal")).collect();
-    spoil(&world, node, &logs);
-    world.restart(node);
-    finish(&world, node);
-    (world, node, told)
+    spoil(&sim, node, &logs);
+    sim.restart(node);
+    finish(&sim, node);
+    (sim, node, told)
 }
 
 fn recovered(told: &Shared<Option<Result<Recovered, WalError>>>) -> Recovered {
@@ -58,9 +58,9 @@ fn recovered(told: &Shared<Option<Result<Recovered, WalError>>>) -> Recovered {
 
 #[test]
 fn a_record_that_rots_fences_its_replica_for_good() {
-    let (world, node, told) = after_spoiling(20, |world, node, logs| {
+    let (sim, node, told) = after_spoiling(20, |sim, node, logs| {
         // Frame 2 stands in the third block, and begins with the entry of the first group.
-        assert!(world.disk(node).flip_bits(&logs[0], 2 * 4096 + 200, 4));
+        assert!(sim.disk(node).flip_bits(&logs[0], 2 * 4096 + 200, 4));
     });
     let first = recovered(&told);
     let damage =
@@ -73,8 +73,8 @@ fn a_record_that_rots_fences_its_replica_for_good() {
     assert_eq!(fenced(&first), [Some(damage), None, None]);
     assert_eq!((first.report.lost, first.replicas[&owner(2)].entries.len()), (None, 5));
     // The rot is still there, and the fence is not forgotten.
-    world.restart(node);
-    finish(&world, node);
+    sim.restart(node);
+    finish(&sim, node);
     let second = recovered(&told);
     assert_eq!(fenced(&second), fenced(&first));
     assert_eq!(second.report.last_frame.0, first.report.last_frame.0 + 2, "fences, then a stop");
@@ -85,7 +85,7 @@ fn a_fence_is_not_lost_when_the_recovery_that_found_damage_is_cut_off() {
     for operation in 1..24 {
         let told: Shared<Option<Recovered>> = Rc::default();
         let slot = Rc::clone(&told);
-        let (world, node) = world(40 + operation, move |shard| {
+        let (sim, node) = simulation(40 + operation, move |shard| {
             let slot = Rc::clone(&slot);
             async move {
                 let (wal, recovered) = open(&shard).await;
@@ -99,14 +99,14 @@ fn a_fence_is_not_lost_when_the_recovery_that_found_damage_is_cut_off() {
                 wal.stop().await;
             }
         });
-        finish(&world, node);
+        finish(&sim, node);
         let log = "/data/wal/00000000000000000001.wal";
-        assert!(world.disk(node).flip_bits(log, 2 * 4096 + 200, 4));
-        let at = world.disk(node).operations() + operation;
-        world.crash_at_disk_operation(node, at, CrashKind::PowerCut);
+        assert!(sim.disk(node).flip_bits(log, 2 * 4096 + 200, 4));
+        let at = sim.disk(node).operations() + operation;
+        sim.crash_at_disk_operation(node, at, CrashKind::PowerCut);
         for _ in 0..3 {
-            world.restart(node);
-            finish(&world, node);
+            sim.restart(node);
+            finish(&sim, node);
         }
         let recovered = told.borrow_mut().take().expect("it was opened");
         let damaged = recovered.replicas[&owner(1)].damaged;
@@ -117,9 +117,9 @@ fn a_fence_is_not_lost_when_the_recovery_that_found_damage_is_cut_off() {
 
 #[test]
 fn a_last_frame_that_nothing_confirms_is_a_torn_tail() {
-    let (_, _, told) = after_spoiling(21, |world, node, logs| {
+    let (_, _, told) = after_spoiling(21, |sim, node, logs| {
         // Frames 1 to 5 have records, 6 is the stop frame.
-        assert!(world.disk(node).flip_bits(&logs[0], 6 * 4096 + 20, 4));
+        assert!(sim.disk(node).flip_bits(&logs[0], 6 * 4096 + 20, 4));
     });
     let recovered = recovered(&told);
     assert_eq!(recovered.report.damage, []);
@@ -129,17 +129,17 @@ fn a_last_frame_that_nothing_confirms_is_a_torn_tail() {
 
 #[test]
 fn a_file_whose_header_nobody_knows_is_lost_and_put_aside() {
-    let (world, node, told) = after_spoiling(22, |world, node, logs| {
+    let (sim, node, told) = after_spoiling(22, |sim, node, logs| {
         // The next file, which was only prepared, would know what it said, and so would `reached`.
-        assert!(world.disk(node).overwrite("/data/wal/reached", 0, &[0; 4096]));
+        assert!(sim.disk(node).overwrite("/data/wal/reached", 0, &[0; 4096]));
         for log in logs {
-            assert!(world.disk(node).overwrite(log, 0, &[0; 4096]));
+            assert!(sim.disk(node).overwrite(log, 0, &[0; 4096]));
         }
     });
     let first = recovered(&told);
     let damage = Damage::UnreadableHeader { file: FileSequence(1) };
     assert_eq!((first.report.lost, first.replicas.len()), (Some(damage), 0));
-    let files = world.disk(node).files();
+    let files = sim.disk(node).files();
     let damaged = |path: &&PathBuf| path.extension().is_some_and(|end| end == "damaged");
     assert_eq!(files.iter().filter(damaged).count(), 2);
 }
@@ -148,8 +148,8 @@ fn a_file_whose_header_nobody_knows_is_lost_and_put_aside() {
 #[test]
 fn a_file_cut_where_the_log_ends_is_damage() {
     let cut_at = |block: u64| {
-        let (_, _, told) = after_spoiling(25, |world, node, logs| {
-            assert!(world.disk(node).truncate_file(&logs[0], block * 4096));
+        let (_, _, told) = after_spoiling(25, |sim, node, logs| {
+            assert!(sim.disk(node).truncate_file(&logs[0], block * 4096));
         });
         recovered(&told)
     };
@@ -164,8 +164,8 @@ fn a_file_cut_where_the_log_ends_is_damage() {
 
 #[test]
 fn a_missing_file_is_damage() {
-    let (_, _, told) = after_spoiling(23, |world, node, logs| {
-        assert!(world.disk(node).remove_file(&logs[0]));
+    let (_, _, told) = after_spoiling(23, |sim, node, logs| {
+        assert!(sim.disk(node).remove_file(&logs[0]));
     });
     let recovered = recovered(&told);
     assert!(recovered.report.damage.contains(&Damage::MissingFile { file: FileSequence(1) }));
@@ -173,21 +173,21 @@ fn a_missing_file_is_damage() {
 
 #[test]
 fn a_foreign_file_and_a_newer_format_are_refused() {
-    let (_, _, told) = after_spoiling(24, |world, node, logs| {
-        let header = world.disk(node).read_file(&logs[0]).unwrap();
+    let (_, _, told) = after_spoiling(24, |sim, node, logs| {
+        let header = sim.disk(node).read_file(&logs[0]).unwrap();
         let mut header = chronik_wal::format::FileHeader::decode(&header).unwrap();
         header.identity.node = [8; 16];
-        assert!(world.disk(node).overwrite(&logs[0], 0, &header.encode()));
+        assert!(sim.disk(node).overwrite(&logs[0], 0, &header.encode()));
     });
     let error = told.borrow_mut().take().unwrap().map(|_| ()).unwrap_err();
     assert!(matches!(error, WalError::Foreign { .. }), "{error}");
-    let (_, _, told) = after_spoiling(24, |world, node, logs| {
-        let mut header = world.disk(node).read_file(&logs[0]).unwrap();
+    let (_, _, told) = after_spoiling(24, |sim, node, logs| {
+        let mut header = sim.disk(node).read_file(&logs[0]).unwrap();
         header.truncate(FILE_HEADER_BYTES);
         header[8..12].copy_from_slice(&(FORMAT_VERSION + 1).to_le_bytes());
         let crc = crc32c::crc32c_append(crc32c::crc32c(&header[..12]), &header[16..]);
         header[12..16].copy_from_slice(&crc.to_le_bytes());
-        assert!(world.disk(node).overwrite(&logs[0], 0, &header));
+        assert!(sim.disk(node).overwrite(&logs[0], 0, &header));
     });
     let error = told.borrow_mut().take().unwrap().map(|_| ()).unwrap_err();
     let reason = HeaderError::OtherFormat(FORMAT_VERSION + 1);
@@ -199,10 +199,10 @@ fn a_foreign_file_and_a_newer_format_are_refused() {
 
 #[test]
 fn a_read_error_is_never_a_torn_tail() {
-    let (_, _, told) = after_spoiling(25, |world, node, _| {
-        let mut faults = world.disk(node).faults();
+    let (_, _, told) = after_spoiling(25, |sim, node, _| {
+        let mut faults = sim.disk(node).faults();
         faults.read_error_per_million = 1_000_000;
-        world.disk(node).set_faults(faults);
+        sim.disk(node).set_faults(faults);
     });
     let error = told.borrow_mut().take().unwrap().map(|_| ()).unwrap_err();
     assert!(matches!(error, WalError::Disk(_)), "{error}");
@@ -211,8 +211,8 @@ fn a_read_error_is_never_a_torn_tail() {
 /// The error may end, and a fence would not.
 #[test]
 fn an_unreadable_frame_fences_nothing() {
-    let (_, _, told) = after_spoiling(27, |world, node, logs| {
-        assert!(world.disk(node).spoil_sectors(&logs[0], 2 * 4096, 1));
+    let (_, _, told) = after_spoiling(27, |sim, node, logs| {
+        assert!(sim.disk(node).spoil_sectors(&logs[0], 2 * 4096, 1));
     });
     let error = told.borrow_mut().take().unwrap().map(|_| ()).unwrap_err();
     assert!(matches!(error, WalError::Disk(_)), "{error}");
@@ -222,7 +222,7 @@ fn an_unreadable_frame_fences_nothing() {
 fn an_operator_accepts_damage_and_it_stays_accepted() {
     let told: Shared<Vec<Recovered>> = Rc::default();
     let slot = Rc::clone(&told);
-    let (world, node) = world(26, move |shard| {
+    let (sim, node) = simulation(26, move |shard| {
         let slot = Rc::clone(&slot);
         async move {
             let (wal, recovered) = open(&shard).await;
@@ -244,10 +244,10 @@ fn an_operator_accepts_damage_and_it_stays_accepted() {
         }
     });
     for _ in 0..4 {
-        finish(&world, node);
-        world.restart(node);
+        finish(&sim, node);
+        sim.restart(node);
     }
-    finish(&world, node);
+    finish(&sim, node);
     let told = told.borrow();
     let damage = Damage::CommitBeyondLog { commit: Index(9), last: Index(6) };
     assert_eq!(told[1].replicas[&owner(1)].damaged, Some(damage));

@@ -5,15 +5,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_wal::{Flush, WalError, WalOptions};
-use rt::sim::{CrashKind, NodeId, World};
+use rt::sim::{CrashKind, NodeId, Simulation};
 
-use super::{world, Shared};
+use super::{simulation, Shared};
 use crate::common::{checkpoint, entry, finish, open, open_with, owner, vote, OPTIONS};
 
 #[test]
 fn a_write_error_poisons_for_good() {
     for sync in [false, true] {
-        let (world, node) = world(27, move |shard| async move {
+        let (sim, node) = simulation(27, move |shard| async move {
             let flush = if sync { Flush::Fdatasync } else { Flush::Dsync };
             let options = WalOptions { flush, fill_ahead: false, ..OPTIONS };
             let (wal, _) = open_with(&shard, options).await.unwrap();
@@ -31,14 +31,14 @@ fn a_write_error_poisons_for_good() {
             assert_eq!(wal.durable().next().0, frame.0);
             wal.stop().await;
         });
-        world.run_for(Duration::from_secs(3));
-        let mut faults = world.disk(node).faults();
+        sim.run_for(Duration::from_secs(3));
+        let mut faults = sim.disk(node).faults();
         match sync {
             true => faults.fail_next_sync = Some(5),
             false => faults.fail_next_write = Some(5),
         }
-        world.disk(node).set_faults(faults);
-        finish(&world, node);
+        sim.disk(node).set_faults(faults);
+        finish(&sim, node);
     }
 }
 
@@ -49,7 +49,7 @@ fn a_frame_whose_sync_failed_is_durable_once_it_was_recovered() {
     for (seed, flush) in (0..20).flat_map(|seed| [(seed, Flush::Dsync), (seed, Flush::Fdatasync)]) {
         let found = Rc::new(RefCell::new(Vec::new()));
         let told = found.clone();
-        let (world, node) = world(seed, move |shard| {
+        let (sim, node) = simulation(seed, move |shard| {
             let told = told.clone();
             async move {
                 let options = WalOptions { flush, fill_ahead: false, ..OPTIONS };
@@ -68,17 +68,17 @@ fn a_frame_whose_sync_failed_is_durable_once_it_was_recovered() {
                 std::future::pending::<()>().await;
             }
         });
-        world.run_for(Duration::from_millis(2_500));
-        let mut faults = world.disk(node).faults();
+        sim.run_for(Duration::from_millis(2_500));
+        let mut faults = sim.disk(node).faults();
         faults.fail_next_sync = Some(5);
-        world.disk(node).set_faults(faults);
-        world.run_for(Duration::from_secs(2));
+        sim.disk(node).set_faults(faults);
+        sim.run_for(Duration::from_secs(2));
         for (kind, starts) in [(CrashKind::Kill, 2), (CrashKind::PowerCut, 3)] {
-            world.crash(node, kind);
-            world.restart(node);
+            sim.crash(node, kind);
+            sim.restart(node);
             // Before the frame's records are relocated.
             let started = || found.borrow().len() == starts;
-            assert!(world.run_until(|_| started(), Duration::from_secs(2)));
+            assert!(sim.run_until(|_| started(), Duration::from_secs(2)));
         }
         assert_eq!(*found.borrow(), [0, 2, 2], "seed {seed}, {flush:?}");
     }
@@ -86,7 +86,7 @@ fn a_frame_whose_sync_failed_is_durable_once_it_was_recovered() {
 
 #[test]
 fn a_write_without_a_response_is_reported() {
-    let (world, node) = world(29, move |shard| async move {
+    let (sim, node) = simulation(29, move |shard| async move {
         let options = WalOptions { fill_ahead: false, ..OPTIONS };
         let (wal, _) = open_with(&shard, options).await.unwrap();
         shard.sleep(Duration::from_secs(1)).await;
@@ -99,16 +99,16 @@ fn a_write_without_a_response_is_reported() {
         wal.wait_durable(wal.newest()).await.unwrap();
         assert_eq!(wal.stalled(), None);
     });
-    world.run_for(Duration::from_millis(500));
-    let mut faults = world.disk(node).faults();
+    sim.run_for(Duration::from_millis(500));
+    let mut faults = sim.disk(node).faults();
     faults.slow_by_ns = 5_000_000_000;
-    world.disk(node).set_faults(faults);
-    finish(&world, node);
+    sim.disk(node).set_faults(faults);
+    finish(&sim, node);
 }
 
 #[test]
 fn a_full_disk_is_not_an_error_of_the_log() {
-    let (world, node) = world(28, move |shard| async move {
+    let (sim, node) = simulation(28, move |shard| async move {
         let (wal, _) = open(&shard).await;
         shard.sleep(Duration::from_secs(1)).await;
         let mut last = 0;
@@ -124,13 +124,13 @@ fn a_full_disk_is_not_an_error_of_the_log() {
         wal.wait_durable(wal.newest()).await.unwrap();
         wal.stop().await;
     });
-    world.disk(node).set_capacity(4 * OPTIONS.file_bytes);
-    finish(&world, node);
+    sim.disk(node).set_capacity(4 * OPTIONS.file_bytes);
+    finish(&sim, node);
 }
 
 /// Somebody else takes the rest of the disk. Gives its size of before.
-fn fill_up(world: &World, node: NodeId) -> u64 {
-    let disk = world.disk(node);
+fn fill_up(sim: &Simulation, node: NodeId) -> u64 {
+    let disk = sim.disk(node);
     let space = disk.space();
     disk.set_capacity(space.total_bytes - space.available_bytes);
     space.total_bytes
@@ -142,7 +142,7 @@ fn fill_up(world: &World, node: NodeId) -> u64 {
 fn a_log_begins_in_its_prepared_files_on_a_full_disk() {
     let starts = Rc::new(RefCell::new(Vec::new()));
     let seen = starts.clone();
-    let (world, node) = world(33, move |shard| {
+    let (sim, node) = simulation(33, move |shard| {
         let seen = seen.clone();
         async move {
             let opened = open_with(&shard, OPTIONS).await;
@@ -162,10 +162,10 @@ fn a_log_begins_in_its_prepared_files_on_a_full_disk() {
         }
     });
     for _ in 0..4 {
-        world.run_for(Duration::from_secs(30));
-        world.crash(node, CrashKind::Kill);
-        fill_up(&world, node);
-        world.restart(node);
+        sim.run_for(Duration::from_secs(30));
+        sim.crash(node, CrashKind::Kill);
+        fill_up(&sim, node);
+        sim.restart(node);
     }
     let starts = starts.borrow();
     assert_eq!(starts[..3], [Ok(0), Ok(1), Ok(2)]);
@@ -178,7 +178,7 @@ fn a_log_begins_in_its_prepared_files_on_a_full_disk() {
 fn files_made_ahead_are_there_after_a_power_cut() {
     let made: Shared<u64> = Rc::default();
     let told = Rc::clone(&made);
-    let (world, node) = world(1, move |shard| {
+    let (sim, node) = simulation(1, move |shard| {
         let told = Rc::clone(&told);
         async move {
             let (wal, _) = open(&shard).await;
@@ -188,15 +188,15 @@ fn files_made_ahead_are_there_after_a_power_cut() {
             }
         }
     });
-    world.run_for(Duration::from_secs(5));
+    sim.run_for(Duration::from_secs(5));
     let before = *made.borrow();
     assert!(before + OPTIONS.file_bytes > OPTIONS.budget_bytes, "it is filled: {before}");
-    world.crash(node, CrashKind::PowerCut);
-    fill_up(&world, node);
-    let done = world.disk(node).operations();
-    world.restart(node);
-    world.run_for(Duration::from_secs(5));
-    let done = world.disk(node).operations() - done;
+    sim.crash(node, CrashKind::PowerCut);
+    fill_up(&sim, node);
+    let done = sim.disk(node).operations();
+    sim.restart(node);
+    sim.run_for(Duration::from_secs(5));
+    let done = sim.disk(node).operations() - done;
     assert!(done < 200, "{done} operations: more is asked of the full disk than once a second");
     // The first file had no frame and another size: a whole one is begun instead.
     assert_eq!(*made.borrow(), before - OPTIONS.first_file_bytes);
@@ -208,7 +208,7 @@ fn files_made_ahead_are_there_after_a_power_cut() {
 fn a_spare_that_the_full_disk_cannot_take_is_tried_once_a_second() {
     let appended: Shared<u64> = Rc::default();
     let count = Rc::clone(&appended);
-    let (world, node) = world(1, move |shard| {
+    let (sim, node) = simulation(1, move |shard| {
         let count = Rc::clone(&count);
         async move {
             let (wal, _) = open(&shard).await;
@@ -224,24 +224,24 @@ fn a_spare_that_the_full_disk_cannot_take_is_tried_once_a_second() {
             }
         }
     });
-    world.run_for(Duration::from_secs(4));
-    let disk = world.disk(node);
+    sim.run_for(Duration::from_secs(4));
+    let disk = sim.disk(node);
     let spares: Vec<_> = disk.files().into_iter().filter(|path| is_spare(path)).collect();
     assert!(spares.len() >= 3, "{spares:?}");
     for spare in &spares {
         assert!(disk.truncate_file(spare, 0));
     }
-    let whole = fill_up(&world, node);
+    let whole = fill_up(&sim, node);
     // The first files are filled; then the next one is wanted.
-    world.run_for(Duration::from_secs(5));
+    sim.run_for(Duration::from_secs(5));
     let (before, reached) = (disk.operations(), *appended.borrow());
     assert!(reached > 10);
-    world.run_for(Duration::from_secs(10));
+    sim.run_for(Duration::from_secs(10));
     let done = disk.operations() - before;
     assert!(done > 0 && done < 200, "{done} operations in ten seconds");
     assert_eq!(*appended.borrow(), reached);
     disk.set_capacity(whole);
-    world.run_for(Duration::from_secs(3));
+    sim.run_for(Duration::from_secs(3));
     assert!(*appended.borrow() > reached, "it goes on when there is room");
 }
 

@@ -6,7 +6,7 @@ use chronik_wal::{Index, Location};
 use rt::sim::{assert_revealed, for_seeds, CrashKind};
 use rt::{Mutation, Shard};
 
-use super::{world, Shared};
+use super::{simulation, Shared};
 use crate::common::{checkpoint, entry, open, owner};
 
 const BODY_BYTES: usize = 20_000;
@@ -43,17 +43,17 @@ async fn write_and_keep(shard: Shard, entries: Entries) {
 fn crashes(seed: u64, mutation: Option<Mutation>) {
     let entries = Entries::default();
     let own = entries.clone();
-    let (world, node) = world(seed, move |shard| write_and_keep(shard, own.clone()));
-    mutation.inspect(|it| world.mutate(*it));
-    let (disk, limit) = (world.disk(node), Duration::from_secs(60));
+    let (sim, node) = simulation(seed, move |shard| write_and_keep(shard, own.clone()));
+    mutation.inspect(|it| sim.mutate(*it));
+    let (disk, limit) = (sim.disk(node), Duration::from_secs(60));
     for kind in [CrashKind::Kill, CrashKind::PowerCut].repeat(4) {
-        world.crash_at_disk_operation(node, disk.operations() + 1 + world.random() % 200, kind);
-        assert!(world.run_until(|it| !it.is_running(node), limit));
-        world.restart(node);
+        sim.crash_at_disk_operation(node, disk.operations() + 1 + sim.random() % 200, kind);
+        assert!(sim.run_until(|it| !it.is_running(node), limit));
+        sim.restart(node);
     }
     let write = |count| {
         let goal = entries.borrow().len() + count;
-        assert!(world.run_until(|_| entries.borrow().len() >= goal, limit), "the log is stuck");
+        assert!(sim.run_until(|_| entries.borrow().len() >= goal, limit), "the log is stuck");
     };
     write(40);
     disk.set_capacity(disk.space().total_bytes - disk.space().available_bytes);

@@ -10,17 +10,17 @@ mod records;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use rt::sim::{NodeId, World, WorldOptions};
+use rt::sim::{NodeId, SimOptions, Simulation};
 use rt::Shard;
 
 type Shared<T> = Rc<RefCell<T>>;
 
-/// A world with one node that runs `body` at each start.
-fn world<F>(seed: u64, body: impl Fn(Shard) -> F + 'static) -> (World, NodeId)
+/// A simulation with one node that runs `body` at each start.
+fn simulation<F>(seed: u64, body: impl Fn(Shard) -> F + 'static) -> (Simulation, NodeId)
 where
     F: std::future::Future<Output = ()> + 'static,
 {
-    let world = World::new(seed, WorldOptions::default());
-    let node = world.add_node("node", 1, body);
-    (world, node)
+    let sim = Simulation::new(seed, SimOptions::default());
+    let node = sim.add_node("node", 1, body);
+    (sim, node)
 }

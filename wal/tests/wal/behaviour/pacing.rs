@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_wal::{Wal, WalOptions};
 use rt::Shard;
 
-use super::world;
+use super::simulation;
 use crate::common::{checkpoint, entry, finish, open_with, OPTIONS};
 
 const LONG_BYTES: usize = 24 << 10;
@@ -32,7 +32,7 @@ async fn idle_share(
 
 #[test]
 fn only_long_frames_pause_and_only_while_the_flush_is_behind() {
-    let (world, node) = world(1, |shard| async move {
+    let (sim, node) = simulation(1, |shard| async move {
         let options = WalOptions { budget_bytes: 32 * OPTIONS.file_bytes, ..OPTIONS };
         let (wal, _) = open_with(&shard, options).await.unwrap();
         wal.discard_frames();
@@ -46,5 +46,5 @@ fn only_long_frames_pause_and_only_while_the_flush_is_behind() {
         let shares = [with_room, nearly_full, short, flushed];
         assert_eq!(shares.map(|share| share > 0.4), [false, true, false, false], "{shares:?}");
     });
-    finish(&world, node);
+    finish(&sim, node);
 }

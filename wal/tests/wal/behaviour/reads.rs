@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_wal::Index;
 
-use super::world;
+use super::simulation;
 use crate::common::{checkpoint, entry, finish, open, owner};
 
 const GROUPS: u64 = 100;
@@ -13,7 +13,7 @@ const ROUNDS: u64 = 200;
 /// Each round has entries at the positions that earlier ones had in the same, recycled files.
 #[test]
 fn a_block_is_read_once_for_all_its_records() {
-    let (world, node) = world(1, |shard| async move {
+    let (sim, node) = simulation(1, |shard| async move {
         let (wal, _) = open(&shard).await;
         for index in 1..=ROUNDS {
             let body = |group: u64| [group as u8, index as u8].repeat(40);
@@ -30,7 +30,7 @@ fn a_block_is_read_once_for_all_its_records() {
         }
         assert!(wal.stats().recycled_files > 12);
     });
-    finish(&world, node);
-    let (read_bytes, record_bytes) = (world.disk(node).read_bytes(), GROUPS * ROUNDS * 128);
+    finish(&sim, node);
+    let (read_bytes, record_bytes) = (sim.disk(node).read_bytes(), GROUPS * ROUNDS * 128);
     assert!(read_bytes < 3 * record_bytes, "{read_bytes} bytes read for {record_bytes}");
 }

@@ -11,7 +11,7 @@ use chronik_wal::{
 };
 use rt::sim::CrashKind;
 
-use super::world;
+use super::simulation;
 use crate::common::{checkpoint, entry, identity, open, open_with, owner, vote, OPTIONS};
 
 /// A pointer for an entry, whose payload is durable when the sender says so.
@@ -331,7 +331,7 @@ fn options_that_contradict_each_other_are_refused() {
 fn starts_without_traffic_do_not_use_up_the_budget() {
     let starts = Rc::new(Cell::new(0));
     let count = Rc::clone(&starts);
-    let (world, node) = world(30, move |shard| {
+    let (sim, node) = simulation(30, move |shard| {
         let count = Rc::clone(&count);
         async move {
             let (wal, _) = open(&shard).await;
@@ -341,9 +341,9 @@ fn starts_without_traffic_do_not_use_up_the_budget() {
         }
     });
     for round in 0..60 {
-        world.run_for(Duration::from_millis(10 + round));
-        world.crash(node, if round % 2 == 0 { CrashKind::Kill } else { CrashKind::PowerCut });
-        world.restart(node);
+        sim.run_for(Duration::from_millis(10 + round));
+        sim.crash(node, if round % 2 == 0 { CrashKind::Kill } else { CrashKind::PowerCut });
+        sim.restart(node);
     }
     assert!(starts.get() > 30, "{} starts came to their end", starts.get());
 }

@@ -7,7 +7,7 @@ use chronik_wal::{
     Flush, FrameNumber, GroupId, HardState, Identity, Index, Owner, RecordRef, Recovered,
     ReplicaId, Term, Wal, WalError, WalOptions,
 };
-use rt::sim::{NodeId, World};
+use rt::sim::{NodeId, Simulation};
 use rt::{Shard, ShardId};
 
 pub const OPTIONS: WalOptions = WalOptions {
@@ -54,8 +54,8 @@ pub fn checkpoint(wal: &Wal, group: u64, index: u64) -> Result<FrameNumber, WalE
     wal.append(RecordRef::Checkpoint { owner, index, term, body }).map(|placed| placed.frame)
 }
 
-/// Runs the world until the node's work is done.
-pub fn finish(world: &World, node: NodeId) {
-    let done = world.run_until(|world| !world.is_running(node), Duration::from_secs(60));
+/// Runs the simulation until the node's work is done.
+pub fn finish(sim: &Simulation, node: NodeId) {
+    let done = sim.run_until(|sim| !sim.is_running(node), Duration::from_secs(60));
     assert!(done, "the node's work does not end");
 }

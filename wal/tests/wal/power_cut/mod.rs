@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_wal::{Flush, WalOptions};
-use rt::sim::{CrashKind, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 use rt::Mutation;
 
 use model::Model;
@@ -30,109 +30,109 @@ const STUCK: &str = "the last recovery did not end";
 
 /// A random budget with matching file sizes. The longest entries do not fit into the smallest
 /// files.
-fn settings(world: &World) -> WalOptions {
-    let file_bytes = [32 << 10, 96 << 10, 96 << 10, 240 << 10][world.random() as usize % 4];
+fn settings(sim: &Simulation) -> WalOptions {
+    let file_bytes = [32 << 10, 96 << 10, 96 << 10, 240 << 10][sim.random() as usize % 4];
     WalOptions {
         file_bytes,
         first_file_bytes: file_bytes.min(32 << 10),
-        budget_bytes: (5 + world.random() % 3) * file_bytes,
+        budget_bytes: (5 + sim.random() % 3) * file_bytes,
         frame_max_bytes: file_bytes / 4,
-        flush: if world.random().is_multiple_of(2) { Flush::Dsync } else { Flush::Fdatasync },
-        fill_ahead: world.random().is_multiple_of(2),
+        flush: if sim.random().is_multiple_of(2) { Flush::Dsync } else { Flush::Fdatasync },
+        fill_ahead: sim.random().is_multiple_of(2),
     }
 }
 
 /// Restarts the node and cuts its power as soon as recovery has reported what is durable, or later:
 /// after `promises` further reports of durable frames, and sometimes while the next frame is being
 /// written.
-fn cut_power_after(world: &World, node: NodeId, model: &RefCell<Model>, promises: u64) {
-    world.restart(node);
+fn cut_power_after(sim: &Simulation, node: NodeId, model: &RefCell<Model>, promises: u64) {
+    sim.restart(node);
     let enough = model.borrow().promises + 1 + promises;
-    let over = |world: &World| {
+    let over = |sim: &Simulation| {
         let model = model.borrow();
-        !world.is_running(node) || model.promises >= enough || model.violation.is_some()
+        !sim.is_running(node) || model.promises >= enough || model.violation.is_some()
     };
-    world.run_until(over, Duration::from_secs(20));
-    if promises > 0 && !world.random().is_multiple_of(3) {
-        let next = world.disk(node).operations() + 1 + world.random() % 3;
-        world.crash_at_disk_operation(node, next, CrashKind::PowerCut);
-        world.run_until(|world| !world.is_running(node), Duration::from_secs(20));
+    sim.run_until(over, Duration::from_secs(20));
+    if promises > 0 && !sim.random().is_multiple_of(3) {
+        let next = sim.disk(node).operations() + 1 + sim.random() % 3;
+        sim.crash_at_disk_operation(node, next, CrashKind::PowerCut);
+        sim.run_until(|sim| !sim.is_running(node), Duration::from_secs(20));
     }
-    if world.is_running(node) {
-        world.crash(node, CrashKind::PowerCut);
+    if sim.is_running(node) {
+        sim.crash(node, CrashKind::PowerCut);
     }
 }
 
 /// Runs a log with one seed. `Err` contains the violation that the model has found.
 fn life(seed: u64, mutation: Option<Mutation>) -> Result<[u64; 6], String> {
-    let world = World::new(seed, WorldOptions::default());
+    let sim = Simulation::new(seed, SimOptions::default());
     if let Some(mutation) = mutation {
-        world.mutate(mutation);
+        sim.mutate(mutation);
     }
     let model = Rc::new(RefCell::new(Model::default()));
-    let faulty = world.random().is_multiple_of(4);
-    let options = Cell::new(settings(&world));
+    let faulty = sim.random().is_multiple_of(4);
+    let options = Cell::new(settings(&sim));
     let job = Rc::new(Job {
         model: Rc::clone(&model),
         options,
         faulty: Cell::new(faulty),
-        waits_for_each: world.random().is_multiple_of(2),
+        waits_for_each: sim.random().is_multiple_of(2),
         staging: None.into(),
     });
     let inside = Rc::clone(&job);
-    let node = world.add_node("node", 1, move |shard| node(shard, Rc::clone(&inside)));
+    let node = sim.add_node("node", 1, move |shard| node(shard, Rc::clone(&inside)));
     let violated = |model: &Rc<RefCell<Model>>| model.borrow().violation.clone();
     for _ in 0..10 {
         if faulty {
-            let mut faults = world.disk(node).faults();
+            let mut faults = sim.disk(node).faults();
             faults.write_error_per_million = 3_000;
             faults.sync_error_per_million = 3_000;
-            world.disk(node).set_faults(faults);
+            sim.disk(node).set_faults(faults);
         }
         let kills = if job.waits_for_each { 1 } else { 4 };
-        let is_killed = world.random() % 6 < kills;
+        let is_killed = sim.random() % 6 < kills;
         let kind = if is_killed { CrashKind::Kill } else { CrashKind::PowerCut };
-        match world.random() % 4 {
-            0 => world.crash_after_polls(node, 1 + world.random() % 3_000, kind),
+        match sim.random() % 4 {
+            0 => sim.crash_after_polls(node, 1 + sim.random() % 3_000, kind),
             // Early, during the recovery from the previous crash.
-            1 => world.crash_after_polls(node, 1 + world.random() % 60, kind),
+            1 => sim.crash_after_polls(node, 1 + sim.random() % 60, kind),
             2 => {
-                let next = world.disk(node).operations() + 1 + world.random() % 40;
-                world.crash_at_disk_operation(node, next, kind);
+                let next = sim.disk(node).operations() + 1 + sim.random() % 40;
+                sim.crash_at_disk_operation(node, next, kind);
             }
             _ => {
-                let next = world.disk(node).operations() + 1 + world.random() % 600;
-                world.crash_at_disk_operation(node, next, kind);
+                let next = sim.disk(node).operations() + 1 + sim.random() % 600;
+                sim.crash_at_disk_operation(node, next, kind);
             }
         }
-        world.run_until(|world| !world.is_running(node), Duration::from_secs(20));
+        sim.run_until(|sim| !sim.is_running(node), Duration::from_secs(20));
         if let Some(violation) = violated(&model) {
             return Err(violation);
         }
-        if world.is_running(node) {
-            world.crash(node, kind);
+        if sim.is_running(node) {
+            sim.crash(node, kind);
         }
         if is_killed {
             // The next start may have made nothing durable yet.
-            cut_power_after(&world, node, &model, 0);
+            cut_power_after(&sim, node, &model, 0);
         } else if job.waits_for_each {
-            cut_power_after(&world, node, &model, 1 + world.random() % 4);
+            cut_power_after(&sim, node, &model, 1 + sim.random() % 4);
         }
-        if world.random().is_multiple_of(3) {
-            job.options.set(settings(&world));
+        if sim.random().is_multiple_of(3) {
+            job.options.set(settings(&sim));
         }
-        world.restart(node);
+        sim.restart(node);
     }
-    world.disk(node).set_faults(Default::default());
+    sim.disk(node).set_faults(Default::default());
     job.faulty.set(false);
     model.borrow_mut().finish = true;
     // The last start checks everything. A crash that was planned earlier may still happen first.
     for _ in 0..3 {
-        if world.is_running(node) {
-            world.crash(node, CrashKind::PowerCut);
+        if sim.is_running(node) {
+            sim.crash(node, CrashKind::PowerCut);
         }
-        world.restart(node);
-        world.run_until(|world| !world.is_running(node), Duration::from_secs(20));
+        sim.restart(node);
+        sim.run_until(|sim| !sim.is_running(node), Duration::from_secs(20));
         if model.borrow().finished {
             break;
         }
@@ -144,7 +144,7 @@ fn life(seed: u64, mutation: Option<Mutation>) -> Result<[u64; 6], String> {
     if !model.finished {
         return Err(STUCK.to_owned());
     }
-    let hash = world.trace_hash();
+    let hash = sim.trace_hash();
     let Model { recoveries, recycled, relocated, poisoned, followed, .. } = *model;
     Ok([recoveries, recycled, relocated, poisoned, followed, hash])
 }

@@ -15,7 +15,7 @@ use chronik_wal::{
     Damage, HardState, Index, Owner, RecordRef, Recovered, RecoveredReplica, ReplicaId, Scan, Step,
     Term, Wal, WalError,
 };
-use rt::sim::{CrashKind, DiskImage, World, WorldOptions};
+use rt::sim::{CrashKind, DiskImage, SimOptions, Simulation};
 use rt::Shard;
 
 use crate::common::{checkpoint, entry, finish, open, owner};
@@ -106,14 +106,14 @@ struct Ground {
 
 impl Ground {
     fn new(seed: u64) -> Ground {
-        let world = World::new(seed, WorldOptions::default());
-        let node = world.add_node("node", 1, |shard| async move {
+        let sim = Simulation::new(seed, SimOptions::default());
+        let node = sim.add_node("node", 1, |shard| async move {
             let (wal, _) = open(&shard).await;
             write(&shard, &wal).await;
             wal.stop().await;
         });
-        finish(&world, node);
-        let disk = world.disk(node);
+        finish(&sim, node);
+        let disk = sim.disk(node);
         let logs =
             disk.files().into_iter().filter(|path| path.extension().is_some_and(|e| e == "wal"));
         let files: BTreeMap<String, Vec<u8>> = logs
@@ -213,12 +213,12 @@ fn take(live: &mut Live, kind: RecordKind, index: Index, place: Place) {
 
 /// Opens the log on that disk, after `spoil` has been at it, twice: the second start must tell the same.
 fn start(image: &DiskImage, spoil: impl Fn(&rt::sim::Disk<'_>)) -> Recovered {
-    let world = World::new(1, WorldOptions::default());
+    let sim = Simulation::new(1, SimOptions::default());
     let told: Rc<RefCell<Vec<Recovered>>> = Rc::default();
     let slot = told.clone();
     let ready = Rc::new(Cell::new(false));
     let go = ready.clone();
-    let node = world.add_node("node", 1, move |shard| {
+    let node = sim.add_node("node", 1, move |shard| {
         let (slot, go) = (slot.clone(), go.clone());
         async move {
             if go.get() {
@@ -228,13 +228,13 @@ fn start(image: &DiskImage, spoil: impl Fn(&rt::sim::Disk<'_>)) -> Recovered {
             }
         }
     });
-    world.disk(node).replace(image);
-    finish(&world, node);
-    spoil(&world.disk(node));
+    sim.disk(node).replace(image);
+    finish(&sim, node);
+    spoil(&sim.disk(node));
     ready.set(true);
     for _ in 0..2 {
-        world.restart(node);
-        finish(&world, node);
+        sim.restart(node);
+        finish(&sim, node);
     }
     let mut told = told.borrow_mut();
     let fenced = |recovered: &Recovered| -> Vec<(Owner, Option<Damage>)> {
@@ -297,10 +297,10 @@ fn a_damaged_file_header_costs_nobody_anything() {
 /// It cannot be moved then: its replica is fenced, and whoever asks for the record is told at once.
 #[test]
 fn a_record_that_rots_before_its_file_is_recycled_fences_its_replica() {
-    let world = World::new(9, WorldOptions::default());
+    let sim = Simulation::new(9, SimOptions::default());
     let (place, spoiled) = (Rc::new(Cell::new(None)), Rc::new(Cell::new(false)));
     let (written, rotten) = (place.clone(), spoiled.clone());
-    let node = world.add_node("log", 1, move |shard| {
+    let node = sim.add_node("log", 1, move |shard| {
         let (written, rotten) = (written.clone(), rotten.clone());
         async move {
             let (wal, _) = open(&shard).await;
@@ -324,12 +324,12 @@ fn a_record_that_rots_before_its_file_is_recycled_fences_its_replica() {
             assert!(matches!(read, Err(WalError::Gone(_))), "{read:?}");
         }
     });
-    assert!(world.run_until(|_| place.get().is_some(), Duration::from_secs(60)));
+    assert!(sim.run_until(|_| place.get().is_some(), Duration::from_secs(60)));
     let place = place.get().expect("looked at");
     let name = |path: &PathBuf| path.file_stem()?.to_str()?.parse::<u64>().ok();
-    let files = world.disk(node).files();
+    let files = sim.disk(node).files();
     let file = files.iter().find(|path| name(path) == Some(place.file.0)).expect("the log's file");
-    assert!(world.disk(node).flip_bits(file, place.position, 1));
+    assert!(sim.disk(node).flip_bits(file, place.position, 1));
     spoiled.set(true);
-    finish(&world, node);
+    finish(&sim, node);
 }

@@ -18,17 +18,17 @@ use crate::consumer_groups::tests::Topics;
 use crate::consumer_groups::types::{GroupError, Now};
 use crate::journal::RawRecord;
 
-struct World {
+struct Harness {
     coordinator: Coordinator,
     topics: Topics,
     log: Vec<RawRecord>,
     now: Now,
 }
 
-impl World {
-    fn new() -> World {
+impl Harness {
+    fn new() -> Harness {
         let (topics, now) = (Topics::default(), Now { mono: Instant::ZERO, wall_ms: 0 });
-        World { coordinator: coordinator(&topics, 0), topics, log: Vec::new(), now }
+        Harness { coordinator: coordinator(&topics, 0), topics, log: Vec::new(), now }
     }
 
     fn beat(&mut self, member: &str, epoch: i32) -> Result<(i32, Option<Partitions>), GroupError> {
@@ -115,87 +115,90 @@ fn coordinator(topics: &Topics, mut random: u128) -> Coordinator {
 
 #[test]
 fn only_the_last_loader_stores_and_never_an_older_state() {
-    let mut world = World::new();
-    assert_eq!(world.load(1), Err(WindowError::Missing));
-    world.beat("a", JOIN).unwrap();
-    let old = world.load(1).unwrap();
-    assert_eq!([world.store(&old, 2, 20), world.store(&old, 1, 10)], [Ok(()), Ok(())]);
-    world.fail_over();
-    assert_eq!((world.store(&old, 2, 10), world.start()), (Ok(()), Some(20)));
-    let new = world.load(2).unwrap();
+    let mut harness = Harness::new();
+    assert_eq!(harness.load(1), Err(WindowError::Missing));
+    harness.beat("a", JOIN).unwrap();
+    let old = harness.load(1).unwrap();
+    assert_eq!([harness.store(&old, 2, 20), harness.store(&old, 1, 10)], [Ok(()), Ok(())]);
+    harness.fail_over();
+    assert_eq!((harness.store(&old, 2, 10), harness.start()), (Ok(()), Some(20)));
+    let new = harness.load(2).unwrap();
     assert_eq!(new.fenced.window.start, Some(20));
     assert_eq!(
-        (world.store(&old, 3, 30), world.load(1)),
+        (harness.store(&old, 3, 30), harness.load(1)),
         (Err(WindowError::Fenced), Err(WindowError::Fenced))
     );
-    assert_eq!((world.store(&new, 1, 25), world.start()), (Ok(()), Some(25)));
+    assert_eq!((harness.store(&new, 1, 25), harness.start()), (Ok(()), Some(25)));
 }
 
 #[test]
 fn a_delayed_store_undoes_no_reset_and_no_deletion() {
-    let mut world = World::new();
-    world.beat("a", JOIN).unwrap();
-    let loaded = world.load(1).unwrap();
-    let reset = |it: &mut World| {
+    let mut harness = Harness::new();
+    harness.beat("a", JOIN).unwrap();
+    let loaded = harness.load(1).unwrap();
+    let reset = |it: &mut Harness| {
         it.coordinator.reset_windows(
             it.now,
             "g",
             vec![("t".into(), vec![(0, Window::starting_at(7))])],
         )
     };
-    assert_eq!(reset(&mut world), Err(GroupError::NonEmptyGroup));
-    world.beat("a", LEAVE).unwrap();
-    reset(&mut world).unwrap();
-    assert_eq!((world.store(&loaded, 1, 30), world.start()), (Err(WindowError::Fenced), Some(7)));
-    let loaded = world.load(1).unwrap();
-    world.coordinator.delete_group(world.now, "g").unwrap();
-    world.fail_over();
-    assert!(world.log.is_empty());
-    assert_eq!(world.store(&loaded, 1, 30), Err(WindowError::Missing));
-    world.beat("a", JOIN).unwrap();
-    assert_eq!((world.store(&loaded, 1, 30), world.start()), (Err(WindowError::Fenced), None));
+    assert_eq!(reset(&mut harness), Err(GroupError::NonEmptyGroup));
+    harness.beat("a", LEAVE).unwrap();
+    reset(&mut harness).unwrap();
+    assert_eq!(
+        (harness.store(&loaded, 1, 30), harness.start()),
+        (Err(WindowError::Fenced), Some(7))
+    );
+    let loaded = harness.load(1).unwrap();
+    harness.coordinator.delete_group(harness.now, "g").unwrap();
+    harness.fail_over();
+    assert!(harness.log.is_empty());
+    assert_eq!(harness.store(&loaded, 1, 30), Err(WindowError::Missing));
+    harness.beat("a", JOIN).unwrap();
+    assert_eq!((harness.store(&loaded, 1, 30), harness.start()), (Err(WindowError::Fenced), None));
 }
 
 #[test]
 fn changes_cost_the_same_in_any_window_and_survive_compaction_until_the_group_is_deleted() {
-    let mut world = World::new();
-    world.beat("a", JOIN).unwrap();
-    let (loaded, mut bytes) = (world.load(1).unwrap(), Vec::new());
+    let mut harness = Harness::new();
+    harness.beat("a", JOIN).unwrap();
+    let (loaded, mut bytes) = (harness.load(1).unwrap(), Vec::new());
     for serial in 1..=5000 {
         assert_eq!(
-            world.change(&loaded, serial, 2 * serial as i64 - 1, Notes::default()),
+            harness.change(&loaded, serial, 2 * serial as i64 - 1, Notes::default()),
             Ok(true)
         );
-        let records = world.coordinator.take_encoded();
+        let records = harness.coordinator.take_encoded();
         bytes.push(
             records.iter().map(|(key, it)| key.len() + it.as_ref().map_or(0, Bytes::len)).sum(),
         );
-        world.log.extend(records);
+        harness.log.extend(records);
         if serial % 211 == 0 {
-            let before = world.coordinator.windows("g");
-            world.fail_over_after_compacting(world.log.len() * (serial as usize % 5) / 4);
-            assert_eq!(world.coordinator.windows("g"), before);
+            let before = harness.coordinator.windows("g");
+            harness.fail_over_after_compacting(harness.log.len() * (serial as usize % 5) / 4);
+            assert_eq!(harness.coordinator.windows("g"), before);
         }
     }
     let [early, late] =
         [&bytes[100..600], &bytes[4000..]].map(|it| it.iter().sum::<usize>() / it.len());
     assert!(late < 130 && late < early * 5 / 4, "{early} and {late} bytes for each change");
-    assert_eq!(world.coordinator.windows("g").unwrap()[0].1.progress(0), Some(5000));
-    assert_eq!(world.change(&loaded, 5002, 0, Notes::default()), Ok(false), "one is missing");
-    assert_eq!(world.change(&loaded, 5000, 0, Notes::default()), Ok(true), "it is a repetition");
-    world.fail_over();
-    assert!((20..400).contains(&world.log.len()), "{}", world.log.len());
-    world.beat("a", LEAVE).unwrap();
-    world.coordinator.delete_group(world.now, "g").unwrap();
-    world.fail_over();
-    assert_eq!(world.log, []);
+    assert_eq!(harness.coordinator.windows("g").unwrap()[0].1.progress(0), Some(5000));
+    assert_eq!(harness.change(&loaded, 5002, 0, Notes::default()), Ok(false), "one is missing");
+    assert_eq!(harness.change(&loaded, 5000, 0, Notes::default()), Ok(true), "it is a repetition");
+    harness.fail_over();
+    assert!((20..400).contains(&harness.log.len()), "{}", harness.log.len());
+    harness.beat("a", LEAVE).unwrap();
+    harness.coordinator.delete_group(harness.now, "g").unwrap();
+    harness.fail_over();
+    assert_eq!(harness.log, []);
 }
 
 #[test]
 fn notes_reach_the_next_leader_for_the_open_records_that_its_log_has() {
-    let mut world = World::new();
-    world.beat("a", JOIN).unwrap();
-    let mut asked = world.load(1).unwrap();
+    let mut harness = Harness::new();
+    harness.beat("a", JOIN).unwrap();
+    let mut asked = harness.load(1).unwrap();
     let timer = |offsets| Timer { delivery_count: 0, offsets, since_ms: 40 };
     let notes = |due_end, last, timers, keys| {
         let (due_end, arrivals) = (Some(due_end), vec![(70, last)]);
@@ -203,11 +206,11 @@ fn notes_reach_the_next_leader_for_the_open_records_that_its_log_has() {
     };
     let sent =
         notes(20, 90, vec![timer(1..2), timer(10..60)], vec![(0, 7), (1, 7), (2, 0), (50, 8)]);
-    assert_eq!(world.change(&asked, 1, 1, sent), Ok(true));
-    world.fail_over();
-    assert!(world.coordinator.windows_with_work().eq([("g".to_owned(), asked.partition)]));
+    assert_eq!(harness.change(&asked, 1, 1, sent), Ok(true));
+    harness.fail_over();
+    assert!(harness.coordinator.windows_with_work().eq([("g".to_owned(), asked.partition)]));
     asked.fenced = FencedWindow { term: 2, token: 0, serial: 1, window: Window::starting_at(50) };
-    let (loaded, found) = world.coordinator.load_with_notes(world.now, asked).unwrap();
+    let (loaded, found) = harness.coordinator.load_with_notes(harness.now, asked).unwrap();
     assert_eq!(found, notes(20, 50, vec![timer(10..50)], vec![(0, 7), (2, 0)]));
     assert_eq!([9, 10, 50].map(|offset| found.waited_ms(offset, 0)), [None, Some(60), None]);
     assert_eq!(Notes::decode_with_window(&found.encode_with(&loaded)), Ok((loaded, found)));
@@ -216,55 +219,58 @@ fn notes_reach_the_next_leader_for_the_open_records_that_its_log_has() {
 #[test]
 fn a_reset_keeps_the_arrivals_unless_another_leader_may_have_other_records() {
     for (term, due_end) in [(1, Some(20)), (2, None)] {
-        let mut world = World::new();
-        world.beat("a", JOIN).unwrap();
-        let (mut asked, now) = (world.load(1).unwrap(), world.now);
-        let unfollowed = |world: &World, term| {
-            world.coordinator.unfollowed_windows(&|_| true, &|_| Some(term)).len()
+        let mut harness = Harness::new();
+        harness.beat("a", JOIN).unwrap();
+        let (mut asked, now) = (harness.load(1).unwrap(), harness.now);
+        let unfollowed = |harness: &Harness, term| {
+            harness.coordinator.unfollowed_windows(&|_| true, &|_| Some(term)).len()
         };
-        assert_eq!(unfollowed(&world, 1), 0, "no load may decide where a group starts");
-        world.change(&asked, 1, 1, Notes { due_end: Some(20), ..Notes::default() }).unwrap();
-        assert_eq!([1, 2].map(|term| unfollowed(&world, term)), [0, 1]);
-        world.beat("a", LEAVE).unwrap();
+        assert_eq!(unfollowed(&harness, 1), 0, "no load may decide where a group starts");
+        harness.change(&asked, 1, 1, Notes { due_end: Some(20), ..Notes::default() }).unwrap();
+        assert_eq!([1, 2].map(|term| unfollowed(&harness, term)), [0, 1]);
+        harness.beat("a", LEAVE).unwrap();
         let windows = vec![("t".into(), vec![(0, Window::starting_at(5))])];
-        world.coordinator.reset_windows(now, "g", windows).unwrap();
-        world.fail_over();
-        assert_eq!(unfollowed(&world, 1), 1);
+        harness.coordinator.reset_windows(now, "g", windows).unwrap();
+        harness.fail_over();
+        assert_eq!(unfollowed(&harness, 1), 1);
         asked.fenced = FencedWindow { term, ..FencedWindow::default() };
-        assert_eq!(world.coordinator.load_with_notes(now, asked).unwrap().1.due_end, due_end);
+        assert_eq!(harness.coordinator.load_with_notes(now, asked).unwrap().1.due_end, due_end);
     }
 }
 
 #[test]
 fn a_restored_back_off_starts_without_a_worker_and_only_once() {
-    let mut world = World::new();
+    let mut harness = Harness::new();
     let released = Run { length: 1, state: RecordState::Available, delivery_count: 1 };
     let windows = vec![("t".into(), vec![(0, Window { start: Some(0), runs: vec![released] })])];
-    world.coordinator.reset_windows(world.now, "g", windows).unwrap();
-    assert_eq!(world.coordinator.windows_with_work().count(), 1);
-    let mut asked = world.load(1).unwrap();
-    world.change(&asked, 1, 1, Notes { clock_ms: 100, ..Notes::default() }).unwrap();
-    world.fail_over();
+    harness.coordinator.reset_windows(harness.now, "g", windows).unwrap();
+    assert_eq!(harness.coordinator.windows_with_work().count(), 1);
+    let mut asked = harness.load(1).unwrap();
+    harness.change(&asked, 1, 1, Notes { clock_ms: 100, ..Notes::default() }).unwrap();
+    harness.fail_over();
     asked.fenced = FencedWindow { term: 2, token: 0, serial: 1, window: Window::starting_at(50) };
-    let (_, notes) = world.coordinator.load_with_notes(world.now, asked).unwrap();
+    let (_, notes) = harness.coordinator.load_with_notes(harness.now, asked).unwrap();
     assert_eq!(notes.waited_ms(0, 1), Some(100));
 }
 
 #[test]
 fn members_outlast_their_coordinator_until_their_sessions_end() {
-    let mut world = World::new();
-    let (epoch, assigned) = world.beat("a", JOIN).unwrap();
-    assert_eq!((assigned.map(|it| it.len()), world.beat("a", epoch)), (Some(7), Ok((epoch, None))));
-    world.fail_over();
-    assert_eq!(world.beat("a", epoch).unwrap().1.map(|it| it.len()), Some(7));
-    world.now.mono = world.now.mono + Duration::from_secs(46);
-    world.coordinator.tick(world.now);
-    world.coordinator.expire_offsets(world.now);
-    assert_eq!(world.beat("a", epoch), Err(GroupError::UnknownMemberId));
-    assert_eq!(world.coordinator.windows("g").unwrap().len(), 7);
-    world.topics.delete("t");
-    world.coordinator.forget_deleted_topics(world.now, &*world.topics.ids(), None, 10);
-    assert_eq!(world.coordinator.windows("g"), Ok(Vec::new()));
+    let mut harness = Harness::new();
+    let (epoch, assigned) = harness.beat("a", JOIN).unwrap();
+    assert_eq!(
+        (assigned.map(|it| it.len()), harness.beat("a", epoch)),
+        (Some(7), Ok((epoch, None)))
+    );
+    harness.fail_over();
+    assert_eq!(harness.beat("a", epoch).unwrap().1.map(|it| it.len()), Some(7));
+    harness.now.mono = harness.now.mono + Duration::from_secs(46);
+    harness.coordinator.tick(harness.now);
+    harness.coordinator.expire_offsets(harness.now);
+    assert_eq!(harness.beat("a", epoch), Err(GroupError::UnknownMemberId));
+    assert_eq!(harness.coordinator.windows("g").unwrap().len(), 7);
+    harness.topics.delete("t");
+    harness.coordinator.forget_deleted_topics(harness.now, &*harness.topics.ids(), None, 10);
+    assert_eq!(harness.coordinator.windows("g"), Ok(Vec::new()));
 }
 
 #[test]
@@ -322,22 +328,22 @@ proptest! {
 
 #[test]
 fn pending_dead_letters_are_listed_and_prevent_a_reset_and_a_deletion() {
-    let mut world = World::new();
-    world.beat("a", JOIN).unwrap();
-    let (mut loaded, now) = (world.load(1).unwrap(), world.now);
+    let mut harness = Harness::new();
+    harness.beat("a", JOIN).unwrap();
+    let (mut loaded, now) = (harness.load(1).unwrap(), harness.now);
     let rejected = Run { length: 1, state: RecordState::Rejected, delivery_count: 1 };
     (loaded.fenced.serial, loaded.fenced.window) =
         (1, Window { start: Some(0), runs: vec![rejected] });
-    world.coordinator.store_window(now, loaded.clone()).unwrap();
-    world.beat("a", LEAVE).unwrap();
-    world.fail_over();
-    assert!(world.coordinator.pending_dead_letters().eq([("g".to_owned(), loaded.partition)]));
-    assert!(world
+    harness.coordinator.store_window(now, loaded.clone()).unwrap();
+    harness.beat("a", LEAVE).unwrap();
+    harness.fail_over();
+    assert!(harness.coordinator.pending_dead_letters().eq([("g".to_owned(), loaded.partition)]));
+    assert!(harness
         .coordinator
         .reset_windows(now, "g", vec![("t".into(), vec![(0, Window::starting_at(5))])])
         .is_err());
-    assert!(world.coordinator.delete_windows(now, "g", &[loaded.partition.0]).is_err());
-    assert!(world.coordinator.delete_group(now, "g").is_err());
-    world.store(&loaded, 2, 1).unwrap();
-    assert_eq!(world.coordinator.delete_group(now, "g"), Ok(()));
+    assert!(harness.coordinator.delete_windows(now, "g", &[loaded.partition.0]).is_err());
+    assert!(harness.coordinator.delete_group(now, "g").is_err());
+    harness.store(&loaded, 2, 1).unwrap();
+    assert_eq!(harness.coordinator.delete_group(now, "g"), Ok(()));
 }

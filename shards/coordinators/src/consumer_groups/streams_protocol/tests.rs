@@ -126,7 +126,7 @@ struct Client {
     told: [Vec<TaskIds>; 2],
 }
 
-struct World {
+struct Harness {
     coordinator: Coordinator,
     /// Each key's last value, in the order of the log.
     compacted: Vec<(Bytes, Option<Bytes>)>,
@@ -145,10 +145,10 @@ fn flat(ids: &[TaskIds]) -> impl Iterator<Item = (&str, i32)> {
         .flat_map(|it| it.partitions.iter().map(|number| (it.subtopology_id.as_str(), *number)))
 }
 
-impl World {
-    fn new() -> World {
+impl Harness {
+    fn new() -> Harness {
         let now = Now { mono: Instant::ZERO, wall_ms: 0 };
-        World {
+        Harness {
             coordinator: coordinator(),
             compacted: Vec::new(),
             clients: BTreeMap::new(),
@@ -260,111 +260,111 @@ impl World {
 proptest! {
     #[test]
     fn no_task_is_held_twice_and_all_are_held_in_the_end(steps in prop::collection::vec((0..12, 0..5_usize), 0..120)) {
-        let mut world = World::new();
+        let mut harness = Harness::new();
         for (action, number) in steps {
             match action {
-                0 => world.fail_over(),
-                1 => drop((world.send(number, LEAVE, topology()), world.clients.remove(&number))),
-                2 | 3 => world.beat(number, true),
-                4..=6 => drop(world.clients.entry(number).and_modify(|it| it.owned = it.told.clone())),
-                _ => world.beat(number, false),
+                0 => harness.fail_over(),
+                1 => drop((harness.send(number, LEAVE, topology()), harness.clients.remove(&number))),
+                2 | 3 => harness.beat(number, true),
+                4..=6 => drop(harness.clients.entry(number).and_modify(|it| it.owned = it.told.clone())),
+                _ => harness.beat(number, false),
             }
-            world.check_exclusive();
+            harness.check_exclusive();
         }
-        world.clients.entry(0).or_default();
-        world.settle();
-        let processes = BTreeSet::from_iter(world.clients.keys().map(|it| it / 2)).len();
-        prop_assert_eq!(world.check_exclusive(), (8, if processes > 1 { 11 } else { 8 }));
-        let loads = BTreeSet::from_iter(world.clients.values().map(|it| flat(&it.owned[0]).count()));
+        harness.clients.entry(0).or_default();
+        harness.settle();
+        let processes = BTreeSet::from_iter(harness.clients.keys().map(|it| it / 2)).len();
+        prop_assert_eq!(harness.check_exclusive(), (8, if processes > 1 { 11 } else { 8 }));
+        let loads = BTreeSet::from_iter(harness.clients.values().map(|it| flat(&it.owned[0]).count()));
         prop_assert!(loads.last().unwrap() - loads.first().unwrap() <= 1);
-        prop_assert_eq!(world.coordinator.list()[0].state, "Stable");
+        prop_assert_eq!(harness.coordinator.list()[0].state, "Stable");
 
-        let actives = |world: &World| Vec::from_iter(world.clients.values().map(|it| it.owned[0].clone()));
-        let before = actives(&world);
-        world.fail_over();
-        world.settle();
-        prop_assert_eq!(actives(&world), before);
+        let actives = |harness: &Harness| Vec::from_iter(harness.clients.values().map(|it| it.owned[0].clone()));
+        let before = actives(&harness);
+        harness.fail_over();
+        harness.settle();
+        prop_assert_eq!(actives(&harness), before);
     }
 }
 
 #[test]
 fn a_standby_takes_over_from_a_member_that_times_out() {
-    let mut world = World::new();
-    world.clients.extend([0, 2, 4].map(|number| (number, Client::default())));
-    world.settle();
-    let gone = world.clients.remove(&0).unwrap();
+    let mut harness = Harness::new();
+    harness.clients.extend([0, 2, 4].map(|number| (number, Client::default())));
+    harness.settle();
+    let gone = harness.clients.remove(&0).unwrap();
     let stateful = flat(&gone.owned[0]).find(|(id, _)| *id == "1").unwrap();
-    let holder = |world: &World, role: usize| {
-        world
+    let holder = |harness: &Harness, role: usize| {
+        harness
             .clients
             .iter()
             .find(|(_, it)| flat(&it.owned[role]).any(|task| task == stateful))
             .map(|(number, _)| *number)
     };
-    let standby = holder(&world, 1);
+    let standby = holder(&harness, 1);
     for _ in 0..2 {
-        world.now.mono = world.now.mono + Duration::from_secs(30);
-        world.coordinator.tick(world.now);
-        world.settle();
+        harness.now.mono = harness.now.mono + Duration::from_secs(30);
+        harness.coordinator.tick(harness.now);
+        harness.settle();
     }
-    assert!(standby.is_some() && holder(&world, 0) == standby);
+    assert!(standby.is_some() && holder(&harness, 0) == standby);
 }
 
 #[test]
 fn a_task_changes_its_role_in_place_despite_lost_responses_and_failovers() {
     let stateful = |ids: &Vec<TaskIds>| flat(ids).filter(|(id, _)| *id == "1").count();
     for has_failovers in [false, true] {
-        let mut world = World::new();
-        world.clients.entry(0).or_default();
-        world.settle();
-        let step = |world: &mut World| {
-            world.beat(0, true);
-            if has_failovers && world.clients.len() > 1 {
-                world.fail_over();
+        let mut harness = Harness::new();
+        harness.clients.entry(0).or_default();
+        harness.settle();
+        let step = |harness: &mut Harness| {
+            harness.beat(0, true);
+            if has_failovers && harness.clients.len() > 1 {
+                harness.fail_over();
             }
-            world.beat(0, false);
-            world.check_exclusive();
-            let client = world.clients.get_mut(&0).unwrap();
+            harness.beat(0, false);
+            harness.check_exclusive();
+            let client = harness.clients.get_mut(&0).unwrap();
             client.owned = client.told.clone();
             client.told.each_ref().map(stateful)
         };
-        world.beat(2, false);
-        assert_eq!(step(&mut world), [2, 1]);
-        world.settle();
-        world.send(2, LEAVE, topology()).unwrap();
-        world.clients.remove(&2);
-        assert_eq!(step(&mut world), [3, 0]);
+        harness.beat(2, false);
+        assert_eq!(step(&mut harness), [2, 1]);
+        harness.settle();
+        harness.send(2, LEAVE, topology()).unwrap();
+        harness.clients.remove(&2);
+        assert_eq!(step(&mut harness), [3, 0]);
     }
 }
 
 #[test]
 fn a_member_creates_no_topics_of_another_members_topology() {
-    let mut world = World::new();
+    let mut harness = Harness::new();
     let mut other = Topology { epoch: 1, ..topology() };
     other.subtopologies[1].state_changelog_topics[0].name = "foreign".into();
-    world.send(0, JOIN, other).unwrap();
-    assert_eq!(world.missing_topics.len(), 1);
-    world.send(1, JOIN, topology()).unwrap();
-    assert_eq!(world.missing_topics, []);
+    harness.send(0, JOIN, other).unwrap();
+    assert_eq!(harness.missing_topics.len(), 1);
+    harness.send(1, JOIN, topology()).unwrap();
+    assert_eq!(harness.missing_topics, []);
 }
 
 #[test]
 fn only_an_empty_group_takes_another_topology() {
-    let (mut world, mut other) = (World::new(), topology());
+    let (mut harness, mut other) = (Harness::new(), topology());
     other.subtopologies.pop();
-    world.send(0, JOIN, Topology { epoch: 1, ..topology() }).unwrap();
-    assert!(world.send(1, JOIN, Topology { epoch: 2, ..other.clone() }).is_err());
+    harness.send(0, JOIN, Topology { epoch: 1, ..topology() }).unwrap();
+    assert!(harness.send(1, JOIN, Topology { epoch: 2, ..other.clone() }).is_err());
     assert_eq!(
-        world.send(1, JOIN, other.clone()).unwrap().status.unwrap()[0].status_code,
+        harness.send(1, JOIN, other.clone()).unwrap().status.unwrap()[0].status_code,
         status::STALE_TOPOLOGY
     );
-    [0, 1].into_iter().for_each(|number| drop(world.send(number, LEAVE, topology()).unwrap()));
-    assert_eq!(flat(&world.send(0, JOIN, other).unwrap().active_tasks.unwrap()).count(), 5);
-    world.send(0, LEAVE, topology()).unwrap();
-    world.coordinator.delete_group(world.now, "g").unwrap();
-    world.fail_over();
+    [0, 1].into_iter().for_each(|number| drop(harness.send(number, LEAVE, topology()).unwrap()));
+    assert_eq!(flat(&harness.send(0, JOIN, other).unwrap().active_tasks.unwrap()).count(), 5);
+    harness.send(0, LEAVE, topology()).unwrap();
+    harness.coordinator.delete_group(harness.now, "g").unwrap();
+    harness.fail_over();
     assert!(
-        world.coordinator.list().is_empty()
-            && world.compacted.iter().all(|(_, value)| value.is_none())
+        harness.coordinator.list().is_empty()
+            && harness.compacted.iter().all(|(_, value)| value.is_none())
     );
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::World;
+use super::Harness;
 use crate::consumer_groups::consumer_protocol::{
     ConsumerHeartbeat, ConsumerResponse, Partitions, AWAY, JOIN, LEAVE,
 };
@@ -38,7 +38,7 @@ pub(crate) fn heartbeat(member_id: &str, epoch: i32) -> ConsumerHeartbeat {
     }
 }
 
-impl World {
+impl Harness {
     pub(super) fn send(
         &mut self,
         request: ConsumerHeartbeat,
@@ -94,36 +94,36 @@ proptest! {
 }
 
 fn check(events: &[(i32, usize)]) {
-    let (mut world, mut clients) =
-        (World::new(GroupsConfig::default()), vec![Client::default(); MEMBERS]);
+    let (mut harness, mut clients) =
+        (Harness::new(GroupsConfig::default()), vec![Client::default(); MEMBERS]);
     let calm = (0..4 * MEMBERS).map(|turn| (i32::MAX, turn % MEMBERS));
     for (event, number) in events.iter().copied().chain(calm) {
         match event {
-            0..=3 => drop(world.beat(number, &clients[number])),
+            0..=3 => drop(harness.beat(number, &clients[number])),
             4..=5 => {
                 clients[number].epoch = if number == 0 && event == 4 { AWAY } else { LEAVE };
-                clients[number] = world.beat(number, &clients[number]);
+                clients[number] = harness.beat(number, &clients[number]);
             }
-            6 => world.topics.create("t"),
-            7..=8 => world.compact_and_take_over(25 * (number + 1)),
+            6 => harness.topics.create("t"),
+            7..=8 => harness.compact_and_take_over(25 * (number + 1)),
             9 => {
                 clients[number].owned.clear();
                 for other in
                     (0..2 * MEMBERS).map(|turn| turn % MEMBERS).filter(|other| *other != number)
                 {
-                    clients[other] = world.beat(other, &clients[other]);
-                    world.elapsed += Duration::from_secs(8);
-                    world.coordinator.tick(world.now());
+                    clients[other] = harness.beat(other, &clients[other]);
+                    harness.elapsed += Duration::from_secs(8);
+                    harness.coordinator.tick(harness.now());
                 }
             }
-            _ => clients[number] = world.beat(number, &clients[number]),
+            _ => clients[number] = harness.beat(number, &clients[number]),
         }
         let owned = || clients.iter().flat_map(|client| &client.owned);
         assert_eq!(owned().collect::<BTreeSet<_>>().len(), owned().count(), "two owners");
     }
     let mut sizes: Vec<usize> = clients.iter().map(|client| client.owned.len()).collect();
     sizes.sort_unstable();
-    assert_eq!((sizes, world.coordinator.list()[0].state), (vec![1, 2, 2, 2], "Stable"));
-    let rebalances = world.coordinator.portrait("g").unwrap().rebalances;
+    assert_eq!((sizes, harness.coordinator.list()[0].state), (vec![1, 2, 2, 2], "Stable"));
+    let rebalances = harness.coordinator.portrait("g").unwrap().rebalances;
     assert!(rebalances.iter().all(|it| it.end.is_some()), "{rebalances:?}");
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::consumers::heartbeat;
-use super::World;
+use super::Harness;
 use crate::consumer_groups::consumer_protocol::{ConsumerHeartbeat, AWAY, JOIN};
 use crate::consumer_groups::coordinator::GroupsConfig;
 use crate::consumer_groups::types::GroupError;
@@ -22,18 +22,18 @@ fn restricted(member_id: &str, epoch: i32, hidden: &'static str) -> ConsumerHear
     }
 }
 
-impl World {
+impl Harness {
     /// Three members that may not see `u`, which may not exist yet.
-    fn without_u(exists: bool) -> World {
-        let mut world = World::new(GroupsConfig::default());
+    fn without_u(exists: bool) -> Harness {
+        let mut harness = Harness::new(GroupsConfig::default());
         if exists {
-            world.topics.create("u");
+            harness.topics.create("u");
         }
         for id in ["a", "b", "c"] {
-            world.send(restricted(id, JOIN, "u")).unwrap();
+            harness.send(restricted(id, JOIN, "u")).unwrap();
         }
-        world.rounds("u");
-        world
+        harness.rounds("u");
+        harness
     }
 
     /// Lets all members send heartbeats until they are stable. Returns the group epoch, and how many
@@ -59,22 +59,22 @@ impl World {
 
 #[test]
 fn expressions_are_matched_once_for_each_version_of_the_metadata() {
-    let mut world = World::new(GroupsConfig::default());
+    let mut harness = Harness::new(GroupsConfig::default());
     for number in 0..10 {
-        world.send(matching(&number.to_string(), JOIN, [".*", "u.*"][number % 2])).unwrap();
+        harness.send(matching(&number.to_string(), JOIN, [".*", "u.*"][number % 2])).unwrap();
     }
-    assert_eq!(world.topics.1.take(), 2);
-    world.topics.create("u");
-    world.send(matching("1", JOIN, "u.*")).unwrap();
-    assert_eq!(world.topics.1.take(), 2, "once for each expression");
-    let members = world.coordinator.describe_consumers("g").unwrap().members;
+    assert_eq!(harness.topics.1.take(), 2);
+    harness.topics.create("u");
+    harness.send(matching("1", JOIN, "u.*")).unwrap();
+    assert_eq!(harness.topics.1.take(), 2, "once for each expression");
+    let members = harness.coordinator.describe_consumers("g").unwrap().members;
     assert_eq!(members.iter().map(|it| it.target.len()).sum::<usize>(), 14);
 }
 
 #[test]
 fn a_group_has_a_limited_number_of_expressions() {
-    let mut world = World::new(GroupsConfig::default());
-    let mut join = |id: &str, regex: &str| world.send(matching(id, JOIN, regex)).map(drop);
+    let mut harness = Harness::new(GroupsConfig::default());
+    let mut join = |id: &str, regex: &str| harness.send(matching(id, JOIN, regex)).map(drop);
     (0..32).for_each(|number| join(&number.to_string(), &number.to_string()).unwrap());
     assert!(matches!(join("new", "another"), Err(GroupError::InvalidRequest(_))));
     assert_eq!(join("new", "0"), Ok(()));
@@ -83,39 +83,39 @@ fn a_group_has_a_limited_number_of_expressions() {
 
 #[test]
 fn hidden_topics_begin_no_epoch_at_a_new_coordinator() {
-    let mut world = World::without_u(true);
-    let before = world.rounds("u");
-    world.compact_and_take_over(100);
-    assert_eq!(world.rounds("u"), before);
+    let mut harness = Harness::without_u(true);
+    let before = harness.rounds("u");
+    harness.compact_and_take_over(100);
+    assert_eq!(harness.rounds("u"), before);
     assert_eq!(before, (4, 7), "each join begins one epoch");
 }
 
 #[test]
 fn hidden_topics_begin_no_epoch_when_a_static_member_returns() {
-    let mut world = World::without_u(true);
-    let before = world.rounds("u");
-    world.send(restricted("a", AWAY, "u")).unwrap();
-    world.send(restricted("a2", JOIN, "u")).unwrap();
-    assert_eq!(world.rounds("u"), before);
+    let mut harness = Harness::without_u(true);
+    let before = harness.rounds("u");
+    harness.send(restricted("a", AWAY, "u")).unwrap();
+    harness.send(restricted("a2", JOIN, "u")).unwrap();
+    assert_eq!(harness.rounds("u"), before);
 }
 
 #[test]
 fn a_new_hidden_topic_begins_one_epoch() {
-    let mut world = World::without_u(false);
-    let (epoch, _) = world.rounds("u");
-    world.topics.create("u");
-    assert_eq!(world.rounds("u"), (epoch + 1, 7));
+    let mut harness = Harness::without_u(false);
+    let (epoch, _) = harness.rounds("u");
+    harness.topics.create("u");
+    assert_eq!(harness.rounds("u"), (epoch + 1, 7));
 }
 
 #[test]
 fn members_follow_their_permissions_also_at_a_new_coordinator() {
     for takes_over in [false, true] {
-        let mut world = World::without_u(true);
+        let mut harness = Harness::without_u(true);
         for (hidden, partitions) in [("nothing", 14), ("u", 7)] {
             if takes_over {
-                world.compact_and_take_over(100);
+                harness.compact_and_take_over(100);
             }
-            assert_eq!(world.rounds(hidden).1, partitions);
+            assert_eq!(harness.rounds(hidden).1, partitions);
         }
     }
 }
@@ -123,13 +123,13 @@ fn members_follow_their_permissions_also_at_a_new_coordinator() {
 #[test]
 fn matches_and_hidden_topics_are_counted_also_at_a_new_coordinator() {
     let long: &str = "u".repeat(30_000).leak();
-    let mut world = World::without_u(false);
-    world.topics.create(long);
-    world.rounds(long);
-    let before = world.counted_bytes();
+    let mut harness = Harness::without_u(false);
+    harness.topics.create(long);
+    harness.rounds(long);
+    let before = harness.counted_bytes();
     assert!(before > 5 * 30_000, "the match, the topic, and a copy for each member: {before}");
-    world.compact_and_take_over(100);
-    world.counted_bytes();
-    world.rounds(long);
-    assert_eq!(world.counted_bytes(), before);
+    harness.compact_and_take_over(100);
+    harness.counted_bytes();
+    harness.rounds(long);
+    assert_eq!(harness.counted_bytes(), before);
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::consumers::heartbeat;
-use super::World;
+use super::Harness;
 use crate::consumer_groups::consumer_protocol::{JOIN, LEAVE};
 use crate::consumer_groups::coordinator::GroupsConfig;
 use crate::consumer_groups::subscription;
@@ -40,7 +40,7 @@ fn assignment(numbers: &[i32]) -> Bytes {
     subscription::assignment(&[], &vec![("t".to_owned(), numbers.to_vec())])
 }
 
-impl World {
+impl Harness {
     /// Sends a JoinGroup that gets a response at once.
     pub(super) fn join(&mut self, request: Join) -> JoinResponse {
         self.coordinator.join(self.now(), Token(0), request);
@@ -76,77 +76,80 @@ impl World {
 
 #[test]
 fn an_upgrade_waits_for_a_cooperative_member_that_is_revoking() {
-    let mut world = World::new(GroupsConfig::default());
-    let old = world.classic(&ALL, &ALL[..4]);
-    let joined = world.send(heartbeat("new", JOIN)).unwrap();
+    let mut harness = Harness::new(GroupsConfig::default());
+    let old = harness.classic(&ALL, &ALL[..4]);
+    let joined = harness.send(heartbeat("new", JOIN)).unwrap();
     assert_eq!(joined.assignment.unwrap().len(), 0, "two owners");
-    assert_eq!(world.join(join(&old, &ALL[..4])).error, None);
-    world.send(heartbeat("new", joined.epoch)).unwrap();
-    assert_eq!(world.held(), [&ALL[..4], &ALL[4..]]);
+    assert_eq!(harness.join(join(&old, &ALL[..4])).error, None);
+    harness.send(heartbeat("new", joined.epoch)).unwrap();
+    assert_eq!(harness.held(), [&ALL[..4], &ALL[4..]]);
 }
 
 #[test]
 fn partitions_that_are_revoked_during_an_upgrade_get_an_owner() {
-    let mut world = World::new(GroupsConfig::default());
-    let old = world.classic(&ALL, &ALL[..4]);
+    let mut harness = Harness::new(GroupsConfig::default());
+    let old = harness.classic(&ALL, &ALL[..4]);
     let mut idle = heartbeat("new", JOIN);
     idle.topics = Some([].into());
-    world.send(idle).unwrap();
-    world.join(join(&old, &ALL[..4]));
-    assert_eq!(world.held(), [&ALL[..], &[]]);
+    harness.send(idle).unwrap();
+    harness.join(join(&old, &ALL[..4]));
+    assert_eq!(harness.held(), [&ALL[..], &[]]);
 }
 
 #[test]
 fn an_upgrade_ignores_a_claim_to_the_partitions_of_another_member() {
-    let mut world = World::new(GroupsConfig::default());
-    world.classic(&[], &ALL);
-    world.coordinator.join(world.now(), Token(2), join("", &[6]));
-    world.send(heartbeat("new", JOIN)).unwrap();
-    assert_eq!(world.held(), [&ALL[..], &[], &[]]);
+    let mut harness = Harness::new(GroupsConfig::default());
+    harness.classic(&[], &ALL);
+    harness.coordinator.join(harness.now(), Token(2), join("", &[6]));
+    harness.send(heartbeat("new", JOIN)).unwrap();
+    assert_eq!(harness.held(), [&ALL[..], &[], &[]]);
 }
 
 #[test]
 fn the_members_of_both_protocols_count_towards_the_size_of_a_group() {
-    let mut world = World::new(GroupsConfig::default());
-    world.set_batch_max_bytes(10_000);
+    let mut harness = Harness::new(GroupsConfig::default());
+    harness.set_batch_max_bytes(10_000);
     let large = |number: usize| {
         let mut request = heartbeat(&number.to_string(), JOIN);
         request.topics = Some(["t".repeat(9_000)].into());
         request
     };
-    (0..8).for_each(|number| drop(world.send(large(number)).unwrap()));
-    assert_eq!(world.send(large(8)), Err(GroupError::GroupMaxSizeReached));
-    let refused = world.join(join("", &[0; 2_000]));
+    (0..8).for_each(|number| drop(harness.send(large(number)).unwrap()));
+    assert_eq!(harness.send(large(8)), Err(GroupError::GroupMaxSizeReached));
+    let refused = harness.join(join("", &[0; 2_000]));
     assert_eq!(refused.error, Some(GroupError::GroupMaxSizeReached));
-    assert_eq!(world.join(join("", &[])).error, None);
+    assert_eq!(harness.join(join("", &[])).error, None);
     // A member may need less, also if the group is above the limit.
-    world.set_batch_max_bytes(1_000);
-    world.send(heartbeat("0", JOIN)).unwrap();
+    harness.set_batch_max_bytes(1_000);
+    harness.send(heartbeat("0", JOIN)).unwrap();
 }
 
 #[test]
 fn a_refused_heartbeat_creates_and_converts_no_group() {
     let mut config = GroupsConfig::default();
     config.consumer.max_size = 1;
-    let mut world = World::new(config);
-    world.set_batch_max_bytes(1_000);
+    let mut harness = Harness::new(config);
+    harness.set_batch_max_bytes(1_000);
     let mut large = heartbeat("new", JOIN);
     large.rack = Some("r".repeat(1_000));
-    assert_eq!(world.send(large), Err(GroupError::GroupTooLarge));
-    assert_eq!((world.settle(), world.coordinator.list()), (Output::default(), Vec::new()));
-    world.classic(&[], &ALL);
-    assert_eq!(world.send(heartbeat("new", JOIN)), Err(GroupError::GroupMaxSizeReached));
-    assert_eq!((world.settle(), world.coordinator.list()[0].kind), (Output::default(), "classic"));
+    assert_eq!(harness.send(large), Err(GroupError::GroupTooLarge));
+    assert_eq!((harness.settle(), harness.coordinator.list()), (Output::default(), Vec::new()));
+    harness.classic(&[], &ALL);
+    assert_eq!(harness.send(heartbeat("new", JOIN)), Err(GroupError::GroupMaxSizeReached));
+    assert_eq!(
+        (harness.settle(), harness.coordinator.list()[0].kind),
+        (Output::default(), "classic")
+    );
 }
 
 #[test]
 fn a_refused_join_leaves_an_empty_consumer_group_as_it_is() {
-    let mut world = World::new(GroupsConfig::default());
-    world.send(heartbeat("gone", JOIN)).unwrap();
-    world.send(heartbeat("gone", LEAVE)).unwrap();
-    let before = world.live();
-    assert_eq!(world.join(join("unknown", &[])).error, Some(GroupError::UnknownMemberId));
-    let without_protocols = world.join(Join { protocols: Vec::new(), ..join("", &[]) });
+    let mut harness = Harness::new(GroupsConfig::default());
+    harness.send(heartbeat("gone", JOIN)).unwrap();
+    harness.send(heartbeat("gone", LEAVE)).unwrap();
+    let before = harness.live();
+    assert_eq!(harness.join(join("unknown", &[])).error, Some(GroupError::UnknownMemberId));
+    let without_protocols = harness.join(Join { protocols: Vec::new(), ..join("", &[]) });
     assert_eq!(without_protocols.error, Some(GroupError::InconsistentGroupProtocol));
-    assert_eq!(world.live(), before);
+    assert_eq!(harness.live(), before);
 }

@@ -80,7 +80,7 @@ impl Catalog for Topics {
 }
 
 /// A coordinator with its log and its clock.
-struct World {
+struct Harness {
     coordinator: Coordinator,
     topics: Topics,
     batch_max_bytes: usize,
@@ -100,12 +100,12 @@ fn counting_uuids(from: u8) -> Box<dyn FnMut() -> [u8; 16]> {
     })
 }
 
-impl World {
-    fn new(config: GroupsConfig) -> World {
+impl Harness {
+    fn new(config: GroupsConfig) -> Harness {
         let topics = Topics::default();
         let coordinator =
             Coordinator::new(config.clone(), counting_uuids(0), Rc::new(topics.clone()));
-        World {
+        Harness {
             coordinator,
             topics,
             batch_max_bytes: usize::MAX,
@@ -167,7 +167,7 @@ impl World {
 #[test]
 fn an_offset_without_a_topic_id_does_not_pass_to_the_next_topic_of_that_name() {
     use crate::consumer_groups::records::{OffsetKey, OffsetValue};
-    let mut world = World::new(GroupsConfig::default());
+    let mut harness = Harness::new(GroupsConfig::default());
     let key = OffsetKey { group: "g".to_owned(), topic: "t".to_owned(), partition: 0 };
     let value = OffsetValue {
         offset: 77,
@@ -177,10 +177,10 @@ fn an_offset_without_a_topic_id_does_not_pass_to_the_next_topic_of_that_name() {
         expire_timestamp: -1,
         topic_id: Uuid::nil(),
     };
-    world.coordinator.replay(Record::Offset(key, Some(value)));
-    world.forget_deleted_topics();
-    assert_eq!(world.coordinator.committed(1).1, 1);
-    world.topics.create("t");
-    world.forget_deleted_topics();
-    assert_eq!(world.coordinator.committed(1).1, 0);
+    harness.coordinator.replay(Record::Offset(key, Some(value)));
+    harness.forget_deleted_topics();
+    assert_eq!(harness.coordinator.committed(1).1, 1);
+    harness.topics.create("t");
+    harness.forget_deleted_topics();
+    assert_eq!(harness.coordinator.committed(1).1, 0);
 }

@@ -60,7 +60,7 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 struct Model {
-    world: World,
+    harness: Harness,
     /// Ids that the coordinator gave out, the newest last.
     member_ids: Vec<String>,
     waiting: BTreeSet<Token>,
@@ -76,7 +76,7 @@ struct Model {
 impl Model {
     fn new(config: GroupsConfig) -> Model {
         Model {
-            world: World::new(config),
+            harness: Harness::new(config),
             member_ids: Vec::new(),
             waiting: BTreeSet::new(),
             next_token: 0,
@@ -90,7 +90,7 @@ impl Model {
     /// 0 is none; then the group's members in order, and after them the newest ids.
     fn member(&self, group: usize, number: usize) -> String {
         let Some(number) = number.checked_sub(1) else { return String::new() };
-        let described = self.world.coordinator.describe(GROUPS[group]);
+        let described = self.harness.coordinator.describe(GROUPS[group]);
         let members = described.map_or(Vec::new(), |group| group.members);
         match members.get(number) {
             Some(member) => member.member_id.clone(),
@@ -114,7 +114,7 @@ impl Model {
     }
 
     fn apply(&mut self, event: Event) {
-        let now = self.world.now();
+        let now = self.harness.now();
         match event {
             Event::Join { group, member, instance, protocols, v, session } => {
                 let token = self.token(group);
@@ -131,7 +131,7 @@ impl Model {
                     member_id_required: v >= 4,
                     can_skip_assignment: v >= 9,
                 };
-                self.world.coordinator.join(now, token, request);
+                self.harness.coordinator.join(now, token, request);
             }
             Event::Sync { group, member, instance, old, assigns } => {
                 let token = self.token(group);
@@ -146,7 +146,7 @@ impl Model {
                     protocol: None,
                     assignments: everyone.map(|id| (id.clone(), assignment.clone())).collect(),
                 };
-                self.world.coordinator.sync(now, token, request);
+                self.harness.coordinator.sync(now, token, request);
             }
             Event::Heartbeat { group, member, old } => {
                 let request = Heartbeat {
@@ -155,12 +155,12 @@ impl Model {
                     member_id: self.member(group, member),
                     instance_id: None,
                 };
-                let _ = self.world.coordinator.heartbeat(now, &request);
+                let _ = self.harness.coordinator.heartbeat(now, &request);
             }
             Event::Leave { group, member, instance } => {
                 let instance_id = instance_id(instance);
                 let leaving = [Leaving { member_id: self.member(group, member), instance_id }];
-                let _ = self.world.coordinator.leave(now, GROUPS[group], &leaving);
+                let _ = self.harness.coordinator.leave(now, GROUPS[group], &leaving);
             }
             Event::Commit { group, member, old, partition, offset, keep } => {
                 let member_id = self.member(group, member);
@@ -181,26 +181,26 @@ impl Model {
                         metadata: None,
                     }],
                 };
-                let topics = self.world.topics.ids();
-                let _ = self.world.coordinator.commit(now, &*topics, request);
+                let topics = self.harness.topics.ids();
+                let _ = self.harness.coordinator.commit(now, &*topics, request);
             }
             Event::DeleteOffsets { group, partition } => {
                 let topics = [("t".to_owned(), vec![partition])];
-                let _ = self.world.coordinator.delete_offsets(now, GROUPS[group], &topics);
+                let _ = self.harness.coordinator.delete_offsets(now, GROUPS[group], &topics);
             }
             Event::DeleteGroup { group } => {
-                let _ = self.world.coordinator.delete_group(now, GROUPS[group]);
+                let _ = self.harness.coordinator.delete_group(now, GROUPS[group]);
             }
             Event::RecreateTopic => {
-                self.world.topics.create("t");
-                let topics = self.world.topics.ids();
+                self.harness.topics.create("t");
+                let topics = self.harness.topics.ids();
                 for group in GROUPS {
-                    let offsets = self.world.coordinator.fetch(&*topics, group, None);
+                    let offsets = self.harness.coordinator.fetch(&*topics, group, None);
                     assert_eq!(offsets, [], "{group} has offsets of a new topic");
                 }
             }
-            Event::ForgetDeletedTopics => self.world.forget_deleted_topics(),
-            Event::Expire => self.world.coordinator.expire_offsets(now),
+            Event::ForgetDeletedTopics => self.harness.forget_deleted_topics(),
+            Event::Expire => self.harness.coordinator.expire_offsets(now),
             Event::Advance(ms) => self.advance(Duration::from_millis(ms.into())),
             Event::Restart => self.restart(),
         }
@@ -208,29 +208,29 @@ impl Model {
     }
 
     fn advance(&mut self, span: Duration) {
-        let end = self.world.elapsed + span;
+        let end = self.harness.elapsed + span;
         let mut rounds = 0;
-        while let Some(alarm) = self.world.coordinator.next_alarm() {
+        while let Some(alarm) = self.harness.coordinator.next_alarm() {
             let at = Duration::from_nanos(alarm.as_nanos());
             if at > end {
                 break;
             }
-            self.world.elapsed = self.world.elapsed.max(at);
-            let now = self.world.now();
-            self.world.coordinator.tick(now);
+            self.harness.elapsed = self.harness.elapsed.max(at);
+            let now = self.harness.now();
+            self.harness.coordinator.tick(now);
             self.settle();
             rounds += 1;
             assert!(rounds < 10_000, "timers run without end");
         }
-        self.world.elapsed = end;
+        self.harness.elapsed = end;
     }
 
     /// Requests that waited die with their connections.
     fn restart(&mut self) {
         self.restarts = self.restarts.wrapping_add(40);
-        let mut coordinator = self.world.reloaded(self.restarts);
-        coordinator.loaded(self.world.now());
-        self.world.coordinator = coordinator;
+        let mut coordinator = self.harness.reloaded(self.restarts);
+        coordinator.loaded(self.harness.now());
+        self.harness.coordinator = coordinator;
         self.waiting.clear();
         // A generation that was not stored is told again.
         self.generations.clear();
@@ -238,7 +238,7 @@ impl Model {
     }
 
     fn settle(&mut self) {
-        for response in self.world.settle().responses {
+        for response in self.harness.settle().responses {
             let token = match &response {
                 Response::Join(token, _) | Response::Sync(token, _) => *token,
             };
@@ -247,10 +247,10 @@ impl Model {
                 self.judge(&self.groups_of[&token].clone(), response);
             }
         }
-        let reloaded = self.world.reloaded(0);
-        assert_eq!(reloaded.live_records().collect::<Vec<_>>(), self.world.live());
+        let reloaded = self.harness.reloaded(0);
+        assert_eq!(reloaded.live_records().collect::<Vec<_>>(), self.harness.live());
         for group in GROUPS {
-            if self.world.coordinator.describe(group).is_none() {
+            if self.harness.coordinator.describe(group).is_none() {
                 self.generations.remove(group);
                 self.leaders.retain(|(name, _), _| name != group);
             }
@@ -310,12 +310,12 @@ proptest! {
             offsets_retention_ms: 60_000,
             ..GroupsConfig::default()
         });
-        model.world.set_batch_max_bytes(batch_max_bytes);
+        model.harness.set_batch_max_bytes(batch_max_bytes);
         for event in events {
             model.apply(event);
         }
         model.advance(Duration::from_secs(3600));
         prop_assert!(model.waiting.is_empty(), "never answered: {:?}", model.waiting);
-        prop_assert_eq!(model.world.coordinator.sizes().1, 0, "sessions have ended");
+        prop_assert_eq!(model.harness.coordinator.sizes().1, 0, "sessions have ended");
     }
 }

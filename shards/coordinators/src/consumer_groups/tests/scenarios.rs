@@ -53,7 +53,7 @@ fn first_difference(expected: &str, actual: &str) -> Option<String> {
 
 fn run(text: &str) -> String {
     let mut player = Player {
-        world: World::new(GroupsConfig::default()),
+        harness: Harness::new(GroupsConfig::default()),
         names: BTreeMap::new(),
         output: String::new(),
         restarts: 0,
@@ -77,7 +77,7 @@ fn run(text: &str) -> String {
 }
 
 struct Player {
-    world: World,
+    harness: Harness,
     names: BTreeMap<Token, String>,
     output: String,
     restarts: u8,
@@ -217,16 +217,16 @@ impl Player {
             "fetch" => self.fetch(&line),
             "delete-offsets" => self.delete_offsets(&line),
             "delete-group" => {
-                let now = self.world.now();
-                let outcome = self.world.coordinator.delete_group(now, &line.group());
+                let now = self.harness.now();
+                let outcome = self.harness.coordinator.delete_group(now, &line.group());
                 self.say(show(&outcome));
             }
-            "delete-topic" => self.world.topics.delete(line.words[1]),
-            "create-topic" => self.world.topics.create(line.words[1]),
-            "clean" => self.world.forget_deleted_topics(),
+            "delete-topic" => self.harness.topics.delete(line.words[1]),
+            "create-topic" => self.harness.topics.create(line.words[1]),
+            "clean" => self.harness.forget_deleted_topics(),
             "expire" => {
-                let now = self.world.now();
-                self.world.coordinator.expire_offsets(now);
+                let now = self.harness.now();
+                self.harness.coordinator.expire_offsets(now);
             }
             "describe" => self.describe(&line),
             "list" => self.list(),
@@ -243,7 +243,7 @@ impl Player {
     }
 
     fn settle(&mut self) {
-        let output = self.world.settle();
+        let output = self.harness.settle();
         for response in output.responses {
             let line = match response {
                 Response::Join(token, response) => {
@@ -261,40 +261,40 @@ impl Player {
     }
 
     fn config(&mut self, line: &Line<'_>) {
-        let mut config = self.world.config.clone();
+        let mut config = self.harness.config.clone();
         for (key, value) in &line.values {
             match *key {
                 "delay" => config.initial_rebalance_delay = span(value),
                 "max-size" => config.max_size = value.parse().unwrap(),
-                "batch" => self.world.set_batch_max_bytes(value.parse().unwrap()),
+                "batch" => self.harness.set_batch_max_bytes(value.parse().unwrap()),
                 "retention" => config.offsets_retention_ms = span(value).as_millis() as i64,
                 other => panic!("unknown setting {other}"),
             }
         }
-        self.world.config = config.clone();
-        self.world.coordinator.set_config(config);
+        self.harness.config = config.clone();
+        self.harness.coordinator.set_config(config);
     }
 
     /// Time passes; each alarm goes off at its own time.
     fn advance(&mut self, span: Duration) {
-        let end = self.world.elapsed + span;
-        while let Some(alarm) = self.world.coordinator.next_alarm() {
+        let end = self.harness.elapsed + span;
+        while let Some(alarm) = self.harness.coordinator.next_alarm() {
             let at = Duration::from_nanos(alarm.as_nanos());
             if at > end {
                 break;
             }
-            self.world.elapsed = self.world.elapsed.max(at);
-            let now = self.world.now();
-            self.world.coordinator.tick(now);
+            self.harness.elapsed = self.harness.elapsed.max(at);
+            let now = self.harness.now();
+            self.harness.coordinator.tick(now);
             let before = self.output.len();
             self.settle();
             let said = self.output.split_off(before);
             if !said.is_empty() {
-                let _ = writeln!(self.output, "at {:?}:", self.world.elapsed);
+                let _ = writeln!(self.output, "at {:?}:", self.harness.elapsed);
                 self.output.push_str(&said);
             }
         }
-        self.world.elapsed = end;
+        self.harness.elapsed = end;
     }
 
     fn token(&mut self, line: &Line<'_>) -> Token {
@@ -319,8 +319,8 @@ impl Player {
             can_skip_assignment: version >= 9,
         };
         let token = self.token(line);
-        let now = self.world.now();
-        self.world.coordinator.join(now, token, request);
+        let now = self.harness.now();
+        self.harness.coordinator.join(now, token, request);
     }
 
     fn sync(&mut self, line: &Line<'_>) {
@@ -334,8 +334,8 @@ impl Player {
             assignments: pairs(line.list("assign")),
         };
         let token = self.token(line);
-        let now = self.world.now();
-        self.world.coordinator.sync(now, token, request);
+        let now = self.harness.now();
+        self.harness.coordinator.sync(now, token, request);
     }
 
     fn heartbeat(&mut self, line: &Line<'_>) {
@@ -345,8 +345,8 @@ impl Player {
             member_id: line.text("id", ""),
             instance_id: line.optional("instance"),
         };
-        let now = self.world.now();
-        let outcome = self.world.coordinator.heartbeat(now, &request);
+        let now = self.harness.now();
+        let outcome = self.harness.coordinator.heartbeat(now, &request);
         self.say(show(&outcome));
     }
 
@@ -359,8 +359,8 @@ impl Player {
             None => Leaving { member_id: part, instance_id: None },
         };
         let members: Vec<Leaving> = line.list("members").into_iter().map(leaving).collect();
-        let now = self.world.now();
-        let outcome = self.world.coordinator.leave(now, &line.group(), &members);
+        let now = self.harness.now();
+        let outcome = self.harness.coordinator.leave(now, &line.group(), &members);
         self.each(outcome);
     }
 
@@ -400,16 +400,16 @@ impl Player {
             knows_group_id_not_found: line.number("v", 9) >= 9,
             offsets: line.list("offsets").into_iter().map(offset).collect(),
         };
-        let now = self.world.now();
-        let topics = self.world.topics.ids();
-        let outcome = self.world.coordinator.commit(now, &*topics, request);
+        let now = self.harness.now();
+        let topics = self.harness.topics.ids();
+        let outcome = self.harness.coordinator.commit(now, &*topics, request);
         self.each(outcome);
     }
 
     fn fetch(&mut self, line: &Line<'_>) {
         let asked = line.optional("of").map(|_| partitions(&line.list("of")));
-        let ids = self.world.topics.ids();
-        let topics = self.world.coordinator.fetch(&*ids, &line.group(), asked.as_deref());
+        let ids = self.harness.topics.ids();
+        let topics = self.harness.coordinator.fetch(&*ids, &line.group(), asked.as_deref());
         if topics.is_empty() {
             self.say("nothing");
         }
@@ -426,13 +426,13 @@ impl Player {
 
     fn delete_offsets(&mut self, line: &Line<'_>) {
         let topics = partitions(&line.list("of"));
-        let now = self.world.now();
-        let outcome = self.world.coordinator.delete_offsets(now, &line.group(), &topics);
+        let now = self.harness.now();
+        let outcome = self.harness.coordinator.delete_offsets(now, &line.group(), &topics);
         self.each(outcome);
     }
 
     fn describe(&mut self, line: &Line<'_>) {
-        let Some(group) = self.world.coordinator.describe(&line.group()) else {
+        let Some(group) = self.harness.coordinator.describe(&line.group()) else {
             return self.say("Dead");
         };
         self.say(format!("{} {:?} {:?}", group.state, group.protocol_type, group.protocol));
@@ -451,7 +451,7 @@ impl Player {
     }
 
     fn list(&mut self) {
-        for group in self.world.coordinator.list() {
+        for group in self.harness.coordinator.list() {
             self.say(format!("{} {} {:?}", group.group, group.state, group.protocol_type));
         }
     }
@@ -459,10 +459,10 @@ impl Player {
     /// The broker dies, and another reads the log.
     fn restart(&mut self) {
         self.restarts += 1;
-        let mut coordinator = self.world.reloaded(self.restarts * 0x10);
-        coordinator.loaded(self.world.now());
-        assert_eq!(coordinator.live_records().collect::<Vec<_>>(), self.world.live());
-        self.world.coordinator = coordinator;
+        let mut coordinator = self.harness.reloaded(self.restarts * 0x10);
+        coordinator.loaded(self.harness.now());
+        assert_eq!(coordinator.live_records().collect::<Vec<_>>(), self.harness.live());
+        self.harness.coordinator = coordinator;
     }
 }
 

@@ -47,7 +47,7 @@ impl Operator {
         if !self.starts_with(&nodes, Some(Security::Secured)) {
             return Err("UNSERVED: the secured nodes do not start".into());
         }
-        self.stage.cluster.world.run_for(Duration::from_secs(10));
+        self.stage.cluster.sim.run_for(Duration::from_secs(10));
         if self.starts_with(&[careless], None) {
             return Err(format!("OPENED: node {careless} serves without its ACLs"));
         }
@@ -72,7 +72,7 @@ impl Operator {
         }
         let serve = || before.iter().all(|(node, starts)| cluster.starts_of(*node) > *starts);
         cluster
-            .world
+            .sim
             .run_until(|_| serve() || nodes.iter().any(|it| !cluster.is_running(*it)), LIMIT);
         serve()
     }

@@ -1,4 +1,4 @@
-//! The internal state of a simulated world: virtual time, events, nodes, and the order in which
+//! The internal state of a simulation: virtual time, events, nodes, and the order in which
 //! everything happens.
 //!
 //! One thread runs all shards of all nodes. One generator makes every random choice, and one
@@ -19,7 +19,7 @@ use super::datagrams::Mailboxes;
 use super::host::Host;
 use super::network::{Later, NetFaults, Network};
 use super::volume::Volume;
-use super::{CrashKind, Removal, WorldOptions};
+use super::{CrashKind, Removal, SimOptions};
 use crate::local::oneshot;
 use crate::shard::{Backend, Core};
 use crate::task::{Queue, Remote};
@@ -38,7 +38,7 @@ pub(crate) struct Inner {
     /// Connections whose `AcceptedStream` was dropped before a shard adopted it.
     pub(super) orphans: Arc<Mutex<Vec<(u64, usize)>>>,
     tasks_per_turn_max: u8,
-    /// See [`super::World::set_cpu_cost`].
+    /// See [`super::Simulation::set_cpu_cost`].
     pub(super) cpu_ns_per_byte: Cell<u64>,
 }
 
@@ -170,7 +170,7 @@ impl State {
 }
 
 impl Inner {
-    pub(super) fn new(seed: u64, options: &WorldOptions) -> Rc<Inner> {
+    pub(super) fn new(seed: u64, options: &SimOptions) -> Rc<Inner> {
         let state = State {
             rng: fastrand::Rng::with_seed(seed),
             events: BTreeMap::new(),
@@ -206,7 +206,7 @@ impl Inner {
         self: &Rc<Self>,
         name: &str,
         shards: u16,
-        options: &WorldOptions,
+        options: &SimOptions,
         main: Main,
     ) -> usize {
         let number = {
@@ -414,7 +414,7 @@ impl Inner {
         if state.alive(due.owner) {
             (due.act)(&mut state, now);
         } else {
-            // The values in the event may have destructors that use the world.
+            // The values in the event may have destructors that use the simulation.
             drop(state);
             drop(due.act);
         }
@@ -520,7 +520,7 @@ impl Inner {
         state.segment(later);
     }
 
-    /// Drops every task of every node, and breaks the reference cycle between shards and world.
+    /// Drops every task of every node, and breaks the reference cycle between shards and simulation.
     pub(super) fn end(self: &Rc<Self>) {
         let count = self.state.borrow().nodes.len();
         for number in 0..count {
@@ -583,7 +583,7 @@ fn fire_timers(core: &Rc<Core>, now: Instant) {
     }
 }
 
-/// Drops all tasks of a shard that is no longer in the world's list.
+/// Drops all tasks of a shard that is no longer in the simulation's list.
 fn end(core: &Rc<Core>) {
     let entered = core.queue.enter();
     core.ended.set(true);
