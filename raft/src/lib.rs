@@ -1,6 +1,6 @@
 //! Multiplexed Raft groups over raft-rs: one driver per shard for all groups placed there.
 //!
-//! Owns: the life of a group (create, recover, propose, commit, remove), what a group writes to the
+//! Owns: the lifecycle of a group (create, recover, propose, commit, remove), what a group writes to the
 //! write-ahead log and when raft-rs learns that it is durable, messages between replicas, and the
 //! election clock. Assumes: one [`Groups`] per shard, over that shard's log. Everything is `!Send`.
 //! Never does: interpret a record (the [`Machine`] does), read a clock, a disk or a random number

@@ -30,13 +30,13 @@ fn main() {
 
 /// The time when a task last ran, and its longest pause.
 #[derive(Clone)]
-struct Life {
+struct Watchdog {
     shard: Shard,
     seen: Rc<Cell<Instant>>,
     longest: Rc<Cell<Duration>>,
 }
 
-impl Life {
+impl Watchdog {
     fn beat(&self) {
         let now = self.shard.now();
         let pause = now - self.seen.replace(now);
@@ -48,12 +48,12 @@ async fn soak(shard: &Shard, path: PathBuf, length: Duration) {
     let channels = shard.common(|| ShardChannels::<u64>::new(shard.count(), 16));
     let port = channels.join(shard);
     let dir = shard.create_dir(path).await.expect("folder");
-    let mut lives = Vec::new();
+    let mut watchdogs = Vec::new();
     let mut start = |name: &'static str| {
         let (seen, longest) = (Rc::new(Cell::new(shard.now())), Rc::default());
-        let life = Life { shard: shard.clone(), seen, longest };
-        lives.push((name, life.clone()));
-        life
+        let watchdog = Watchdog { shard: shard.clone(), seen, longest };
+        watchdogs.push((name, watchdog.clone()));
+        watchdog
     };
     for _ in 0..900 {
         shard.spawn(sleeper(start("sleeper"))).detach();
@@ -65,7 +65,7 @@ async fn soak(shard: &Shard, path: PathBuf, length: Duration) {
         shard.spawn(echo(start("echo"))).detach();
         shard.spawn(blocker(start("blocker"))).detach();
     }
-    let life = start("receiver");
+    let watchdog = start("receiver");
     let others: Vec<_> = (0..shard.count()).map(|to| port.sender(ShardId(to))).collect();
     let inner = shard.clone();
     let send = async move {
@@ -81,50 +81,50 @@ async fn soak(shard: &Shard, path: PathBuf, length: Duration) {
     let receive = async move {
         loop {
             port.recv().await;
-            life.beat();
+            watchdog.beat();
         }
     };
     shard.spawn(receive).detach();
     shard.sleep(length).await;
     let mut worst: std::collections::BTreeMap<&str, Duration> = Default::default();
-    for (name, life) in &lives {
-        life.beat();
+    for (name, watchdog) in &watchdogs {
+        watchdog.beat();
         let longest = worst.entry(name).or_default();
-        *longest = (*longest).max(life.longest.get());
+        *longest = (*longest).max(watchdog.longest.get());
     }
     println!("shard {}: longest pauses {worst:?}, {:?}", shard.id(), shard.stats());
     // Others may still send to this shard.
     shard.sleep(Duration::from_millis(500)).await;
 }
 
-async fn sleeper(life: Life) {
+async fn sleeper(watchdog: Watchdog) {
     loop {
-        let pause = life.shard.random() % 10_000;
-        life.shard.sleep(Duration::from_micros(pause)).await;
-        for _ in 0..life.shard.random() % 4 {
-            life.shard.yield_now().await;
+        let pause = watchdog.shard.random() % 10_000;
+        watchdog.shard.sleep(Duration::from_micros(pause)).await;
+        for _ in 0..watchdog.shard.random() % 4 {
+            watchdog.shard.yield_now().await;
         }
-        life.beat();
+        watchdog.beat();
     }
 }
 
-async fn writer(life: Life, file: File) {
+async fn writer(watchdog: Watchdog, file: File) {
     loop {
-        let blocks = life.shard.random() % 16 + 1;
-        let position = life.shard.random() % 64 * 4096;
-        let byte = life.shard.random() as u8;
-        let mut buf = life.shard.buffer(blocks as usize * 4096);
+        let blocks = watchdog.shard.random() % 16 + 1;
+        let position = watchdog.shard.random() % 64 * 4096;
+        let byte = watchdog.shard.random() as u8;
+        let mut buf = watchdog.shard.buffer(blocks as usize * 4096);
         buf.resize_zeroed(blocks as usize * 4096);
         buf.fill(byte);
         let buf = file.write_at(buf, position).await.expect("write");
         let back = file.read_at(position + 1, buf.len() - 1).await.expect("read");
         assert!(back.iter().all(|read| *read == byte), "wrong bytes");
-        life.beat();
+        watchdog.beat();
     }
 }
 
-async fn echo(life: Life) {
-    let shard = life.shard.clone();
+async fn echo(watchdog: Watchdog) {
+    let shard = watchdog.shard.clone();
     let any = "127.0.0.1:0".parse().expect("address");
     let listener = shard.listen(ListenOptions::new(any)).expect("listen");
     let to = listener.local_addr();
@@ -152,16 +152,16 @@ async fn echo(life: Life) {
                 buffer.clear();
                 seen += stream.read_into(&mut buffer).await.expect("read");
             }
-            life.beat();
+            watchdog.beat();
         }
     }
 }
 
-async fn blocker(life: Life) {
+async fn blocker(watchdog: Watchdog) {
     loop {
-        let pause = life.shard.random() % 1000;
+        let pause = watchdog.shard.random() % 1000;
         let work = move || std::thread::sleep(Duration::from_micros(pause));
-        life.shard.blocking(work).await.expect("no panic");
-        life.beat();
+        watchdog.shard.blocking(work).await.expect("no panic");
+        watchdog.beat();
     }
 }

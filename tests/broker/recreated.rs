@@ -31,9 +31,9 @@ pub fn delete(broker: &Broker) {
 
 /// Produces records with these values, through a producer of their own: one that stays would see to it
 /// that the topic is created again by itself.
-fn produce(broker: &Broker, life: &str, count: usize) -> Vec<String> {
+fn produce(broker: &Broker, incarnation: &str, count: usize) -> Vec<String> {
     let producer = producer(&broker.address(), &[]);
-    let values: Vec<String> = (0..count).map(|number| format!("{life} {number}")).collect();
+    let values: Vec<String> = (0..count).map(|number| format!("{incarnation} {number}")).collect();
     for value in &values {
         let record = BaseRecord::<(), str>::to(TOPIC).payload(value);
         producer.send(record).map_err(|(error, _)| error).unwrap();

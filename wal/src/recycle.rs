@@ -122,8 +122,9 @@ pub(crate) fn go_on_with_what_lives(core: &Core) {
 
 /// The maximum size of a log in which all files were recycled, plus room for data.
 fn needed_budget_bytes(state: &State, options: &WalOptions) -> u64 {
-    let lives: u64 = state.index.live_by_file().map(|live| relocation_bytes(live, options)).sum();
-    2 * lives + (RESERVED_FILES + 1) * options.file_bytes
+    let relocated_bytes: u64 =
+        state.index.live_by_file().map(|live| relocation_bytes(live, options)).sum();
+    2 * relocated_bytes + (RESERVED_FILES + 1) * options.file_bytes
 }
 
 /// Whether the existing files have room for this much, and for the records that free space.

@@ -134,8 +134,8 @@ async fn region(shard: &Shard, client: &Client, server: &str) -> io::Result<Stri
              of 2 ({error})"
         ))
     };
-    let life = [("x-aws-ec2-metadata-token-ttl-seconds", "60"), ("content-length", "0")];
-    let token = request("PUT", &format!("{server}/latest/api/token"), &life)?;
+    let ttl_headers = [("x-aws-ec2-metadata-token-ttl-seconds", "60"), ("content-length", "0")];
+    let token = request("PUT", &format!("{server}/latest/api/token"), &ttl_headers)?;
     let token = client.send(shard, token).await.and_then(|response| response.success());
     let token = String::from_utf8_lossy(&token.map_err(explained)?).into_owned();
     let url = format!("{server}/latest/meta-data/placement/region");

@@ -1,6 +1,6 @@
 //! Encodes what foca tells other nodes; `FORMAT.md` has the layout.
 //!
-//! The receiver of a datagram is given by its UUID and its life. A node that joins knows addresses only, so it writes
+//! The receiver of a datagram is given by its UUID and its generation. A node that joins knows addresses only, so it writes
 //! a nil UUID, and every receiver takes that for its own.
 //!
 //! foca accepts any number of nodes, so the codec limits how many a sender can name.
@@ -75,7 +75,7 @@ impl foca::Codec<Member> for Codec {
         put_member(&mut out, &header.src);
         out.put_u16_le(header.src_incarnation);
         out.put_slice(header.dst.uuid.as_bytes());
-        out.put_u64_le(header.dst.life);
+        out.put_u64_le(header.dst.generation);
         put_message(&mut out, &header.message);
         put_all(&out, target)
     }
@@ -91,7 +91,7 @@ impl foca::Codec<Member> for Codec {
         let mut dst = Member::anyone(String::new(), 0);
         let uuid = Uuid::from_bytes(fields.array()?);
         dst.uuid = if uuid.is_nil() { self.own } else { uuid };
-        dst.life = fields.u64()?;
+        dst.generation = fields.u64()?;
         let message = read_message(&mut fields)?;
         source.advance(source.remaining() - fields.remaining());
         Ok(Header { src, src_incarnation, dst, message })
@@ -142,7 +142,7 @@ fn put_all(bytes: &[u8], mut target: impl BufMut) -> Result<(), CodecError> {
 fn put_member(out: &mut Vec<u8>, member: &Member) {
     out.put_i32_le(member.node.0);
     out.put_slice(member.uuid.as_bytes());
-    out.put_u64_le(member.life);
+    out.put_u64_le(member.generation);
     out.put_u16_le(member.gossip_port);
     out.put_u16_le(member.raft_port);
     let length = u8::try_from(member.host.len()).expect("the settings limit it");
@@ -152,7 +152,7 @@ fn put_member(out: &mut Vec<u8>, member: &Member) {
 
 fn read_member(fields: &mut Fields<'_>) -> Result<Member, CodecError> {
     let node = NodeId(fields.i32()?);
-    let (uuid, life) = (Uuid::from_bytes(fields.array()?), fields.u64()?);
+    let (uuid, generation) = (Uuid::from_bytes(fields.array()?), fields.u64()?);
     let ports = [fields.u16()?, fields.u16()?];
     let length = fields.u8()?;
     let host = fields.bytes(length.into())?;
@@ -160,7 +160,7 @@ fn read_member(fields: &mut Fields<'_>) -> Result<Member, CodecError> {
         return Err(CodecError::Host);
     }
     let host = String::from_utf8_lossy(host).into_owned();
-    Ok(Member::new(node, uuid, life, host, ports))
+    Ok(Member::new(node, uuid, generation, host, ports))
 }
 
 fn put_message(out: &mut Vec<u8>, message: &Message<Member>) {

@@ -100,7 +100,7 @@ struct Driver {
     gossip: RefCell<Gossip>,
     silent: RefCell<Vec<String>>,
     report: Box<dyn Fn(View)>,
-    /// Another node has been found, or this one has begun another life: others may respond now.
+    /// Another node has been found, or this one has begun another generation: others may respond now.
     call_again: Notify,
     /// When the next refused datagram is worth a line in the log.
     report_at: Cell<Instant>,

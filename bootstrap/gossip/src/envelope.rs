@@ -63,15 +63,15 @@ pub(crate) struct Envelope {
     /// Identifies the cluster's name.
     cluster: u32,
     sender: Uuid,
-    /// Later lives of a sender have higher numbers.
-    life: u64,
+    /// Later generations of a sender have higher numbers.
+    generation: u64,
     sent: u64,
     heard: BTreeMap<Uuid, Heard>,
 }
 
 /// The latest datagrams of a sender.
 struct Heard {
-    life: u64,
+    generation: u64,
     highest: u64,
     /// Bit `n` is set if the one `n + 1` before the highest has arrived.
     before: u64,
@@ -80,10 +80,15 @@ struct Heard {
 
 impl Envelope {
     /// Without a key nothing is signed, and everything is believed.
-    pub(crate) fn new(key: Option<&[u8]>, cluster_name: &str, sender: Uuid, life: u64) -> Envelope {
+    pub(crate) fn new(
+        key: Option<&[u8]>,
+        cluster_name: &str,
+        sender: Uuid,
+        generation: u64,
+    ) -> Envelope {
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, key));
         let cluster = crc32c::crc32c(cluster_name.as_bytes());
-        Envelope { key, cluster, sender, life, sent: 0, heard: BTreeMap::new() }
+        Envelope { key, cluster, sender, generation, sent: 0, heard: BTreeMap::new() }
     }
 
     /// The number of the latest datagram.
@@ -98,7 +103,7 @@ impl Envelope {
         out.put_u8(self.key.is_some().into());
         out.put_u32_le(self.cluster);
         out.put_slice(self.sender.as_bytes());
-        out.put_u64_le(self.life);
+        out.put_u64_le(self.generation);
         out.put_u64_le(self.sent);
         out.put_u64_le(in_response_to);
         out.put_slice(content);
@@ -125,7 +130,7 @@ impl Envelope {
             return Err(Refusal::Cluster);
         }
         let sender = Uuid::from_bytes(fields.array()?);
-        let (life, number, in_response_to) = (fields.u64()?, fields.u64()?, fields.u64()?);
+        let (generation, number, in_response_to) = (fields.u64()?, fields.u64()?, fields.u64()?);
         let signature = if is_signed { SIGNATURE_BYTES } else { 0 };
         let length = fields.remaining().checked_sub(signature).ok_or(FieldError::Short)?;
         let received = Received { sender, number, in_response_to, content: fields.bytes(length)? };
@@ -137,20 +142,20 @@ impl Envelope {
         let signed = datagram.split_last_chunk::<SIGNATURE_BYTES>();
         let (signed, signature) = signed.ok_or(FieldError::Short)?;
         hmac::verify(key, signed, signature).map_err(|_| Refusal::Signature)?;
-        if !self.is_new(sender, life, number, now) {
+        if !self.is_new(sender, generation, number, now) {
             return Err(Refusal::Repeated);
         }
         Ok(received)
     }
 
-    fn is_new(&mut self, sender: Uuid, life: u64, number: u64, now: Instant) -> bool {
+    fn is_new(&mut self, sender: Uuid, generation: u64, number: u64, now: Instant) -> bool {
         self.heard.retain(|_, heard| now.saturating_since(heard.at) < MEMORY);
-        let fresh = || Heard { life, highest: 0, before: 0, at: now };
+        let fresh = || Heard { generation, highest: 0, before: 0, at: now };
         let heard = self.heard.entry(sender).or_insert_with(fresh);
-        if life > heard.life {
+        if generation > heard.generation {
             *heard = fresh();
         }
-        let is_new = life == heard.life && heard.take(number);
+        let is_new = generation == heard.generation && heard.take(number);
         if is_new {
             heard.at = now;
         }
@@ -180,8 +185,8 @@ impl Heard {
 mod tests {
     use super::*;
 
-    fn envelope(key: Option<&str>, sender: u128, life: u64) -> Envelope {
-        Envelope::new(key.map(str::as_bytes), "chronik", Uuid::from_u128(sender), life)
+    fn envelope(key: Option<&str>, sender: u128, generation: u64) -> Envelope {
+        Envelope::new(key.map(str::as_bytes), "chronik", Uuid::from_u128(sender), generation)
     }
 
     fn at(seconds: u64) -> Instant {

@@ -94,7 +94,7 @@ pub struct Effects {
     pub send: Vec<(Target, Vec<u8>)>,
     pub found: Vec<Member>,
     pub lost: Vec<Member>,
-    /// The others had lost this node, which has begun another life: call them again.
+    /// The others had lost this node, which has begun another generation: call them again.
     pub is_renewed: bool,
 }
 
@@ -131,7 +131,7 @@ impl Gossip {
         seed: u64,
         timing: Timing,
     ) -> Gossip {
-        let envelope = Envelope::new(key, cluster_name, own.uuid, own.life);
+        let envelope = Envelope::new(key, cluster_name, own.uuid, own.generation);
         let limits = Rc::<RefCell<Limits>>::default();
         let codec = Codec::new(own.uuid, limits.clone());
         Gossip {

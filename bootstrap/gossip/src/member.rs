@@ -3,14 +3,14 @@
 use uuid::Uuid;
 use wal::NodeId;
 
-/// A node in one of its lives. Equal if node and life are: addresses can change.
+/// A node in one of its generations. Equal if node and generation are: addresses can change.
 #[derive(Clone, Debug)]
 pub struct Member {
     pub node: NodeId,
     /// Of its data directory. This is what tells nodes apart.
     pub uuid: Uuid,
-    /// When this life began, by the node's own clock in milliseconds. The later life counts.
-    pub life: u64,
+    /// When this generation began, by the node's own clock in milliseconds. The later generation counts.
+    pub generation: u64,
     /// Where it is reached.
     pub host: String,
     pub gossip_port: u16,
@@ -20,9 +20,9 @@ pub struct Member {
 }
 
 impl Member {
-    pub fn new(node: NodeId, uuid: Uuid, life: u64, host: String, ports: [u16; 2]) -> Member {
+    pub fn new(node: NodeId, uuid: Uuid, generation: u64, host: String, ports: [u16; 2]) -> Member {
         let [gossip_port, raft_port] = ports;
-        Member { node, uuid, life, host, gossip_port, raft_port, losses: 0 }
+        Member { node, uuid, generation, host, gossip_port, raft_port, losses: 0 }
     }
 
     /// The unknown node at an address.
@@ -33,7 +33,7 @@ impl Member {
 
 impl PartialEq for Member {
     fn eq(&self, other: &Member) -> bool {
-        (self.uuid, self.life) == (other.uuid, other.life)
+        (self.uuid, self.generation) == (other.uuid, other.generation)
     }
 }
 
@@ -42,11 +42,11 @@ impl Eq for Member {}
 impl foca::Identity for Member {
     type Addr = Uuid;
 
-    /// The others take this life for lost, and only a later one can join them. The step grows, in case that their
-    /// last life of this node began far in the future: its clock may have been wrong.
+    /// The others take this generation for lost, and only a later one can join them. The step grows, in case that their
+    /// last generation of this node began far in the future: its clock may have been wrong.
     fn renew(&self) -> Option<Member> {
-        let life = self.life.saturating_add(1 << self.losses.min(40));
-        Some(Member { life, losses: self.losses + 1, ..self.clone() })
+        let generation = self.generation.saturating_add(1 << self.losses.min(40));
+        Some(Member { generation, losses: self.losses + 1, ..self.clone() })
     }
 
     fn addr(&self) -> Uuid {
@@ -54,6 +54,6 @@ impl foca::Identity for Member {
     }
 
     fn win_addr_conflict(&self, other: &Member) -> bool {
-        self.life > other.life
+        self.generation > other.generation
     }
 }

@@ -136,8 +136,8 @@ fn nobody_can_name_more_nodes_than_are_accepted() {
 #[test]
 fn a_node_that_comes_and_goes_is_forgotten_once() {
     let (mut node, mut known, now) = (gossip(1), envelope(2), Instant::from_nanos(1));
-    for life in 0..1_000 {
-        let lost = Member { life, ..member(9) };
+    for generation in 0..1_000 {
+        let lost = Member { generation, ..member(9) };
         let named = datagram(&mut known, [2, 1], Message::Gossip, &[lost], State::Down);
         node.receive(&named, address(2), now).expect("the sender is known");
     }

@@ -48,9 +48,9 @@ impl Ground {
                 async move {
                     let socket = shard.datagrams(([0; 4], PORT).into()).expect("a free port");
                     let (id, uuid) = (wal::NodeId(node as i32), Uuid::from_u128(node as u128));
-                    let (life, host) = (shard.wall_ms() as u64, format!("node{node}"));
+                    let (generation, host) = (shard.wall_ms() as u64, format!("node{node}"));
                     let options = Options {
-                        own: Member::new(id, uuid, life, host, [PORT, 9093]),
+                        own: Member::new(id, uuid, generation, host, [PORT, 9093]),
                         cluster_name: "chronik".to_owned(),
                         key: key.map(|key| key.as_bytes().to_vec()),
                         join: vec![("node1".to_owned(), PORT)],

@@ -98,12 +98,12 @@ impl Talk {
 /// The settings of this node's gossip.
 pub(crate) fn options(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> Options {
     let GossipOptions { bind, join, key } = gossip;
-    let life = u64::try_from(shard.wall_ms()).unwrap_or_default();
+    let generation = u64::try_from(shard.wall_ms()).unwrap_or_default();
     let ports = [bind.port(), own.peer.raft_port];
     let Timings { probe_wait, probe_period, response_wait, .. } = own.timings;
     Options {
         timing: Timing { probe_wait, probe_period, response_wait },
-        own: Member::new(own.peer.node, own.uuid, life, own.peer.host.clone(), ports),
+        own: Member::new(own.peer.node, own.uuid, generation, own.peer.host.clone(), ports),
         cluster_name: own.cluster_name.to_owned(),
         key: key.as_ref().map(|key| key.as_bytes().to_vec()),
         join: join.iter().filter_map(|address| host_and_port(address)).collect(),

@@ -1,7 +1,7 @@
 //! Three voters in the simulator: real logs on simulated disks, frames over a simulated network,
 //! power cuts and kills at any point, and links that hold frames back.
 //!
-//! What must hold: a term has one leader, in one of its lives; an index has one committed entry, on
+//! What must hold: a term has one leader, in one of its incarnations; an index has one committed entry, on
 //! every node and after every crash; at the end every replica has all committed entries. Long
 //! payloads are staged by a slow staging area: every recovered pointer must lead to its payload,
 //! also after entries were truncated and their places were used again. Checkpoints pass all
@@ -49,13 +49,13 @@ const LOGGED_MAX_BYTES: usize = 400;
 /// What the test knows of all nodes.
 #[derive(Default)]
 struct Model {
-    /// The leader of each term, and its life (how often it had started).
+    /// The leader of each term, and its incarnation (how often it had started).
     leaders: BTreeMap<Term, (u64, u64)>,
     /// Committed entries. The payload is known once a node had it in memory or has read it.
     committed: BTreeMap<Index, (Term, Option<Bytes>)>,
     /// The index up to which a node has committed and compared all entries.
     applied: BTreeMap<u64, Index>,
-    lives: BTreeMap<u64, u64>,
+    incarnations: BTreeMap<u64, u64>,
     /// Staged payloads by node and index. They survive crashes.
     shelves: BTreeMap<(u64, Index), Bytes>,
     /// The number of recovered pointers that led to their payloads.
@@ -89,7 +89,7 @@ impl Model {
         Ok(())
     }
 
-    /// Checks that a node has committed the same entry as every other node and life. Without a
+    /// Checks that a node has committed the same entry as every other node and incarnation. Without a
     /// payload only the terms are compared; the payload is compared when it was read.
     fn commit(&mut self, node: u64, index: Index, term: Term, payload: Option<Bytes>) {
         let known = self.committed.entry(index).or_insert((term, None));
@@ -104,7 +104,7 @@ impl Model {
 
 struct Recorder {
     node: u64,
-    life: u64,
+    incarnation: u64,
     model: Rc<RefCell<Model>>,
     leads: Cell<bool>,
     /// Committed since the last checkpoint.
@@ -117,7 +117,7 @@ impl Machine for Recorder {
     fn leadership(&mut self, leadership: Leadership) {
         self.leads.set(leadership.is_leader);
         if leadership.is_leader {
-            let (own, term) = ((self.node, self.life), leadership.term);
+            let (own, term) = ((self.node, self.incarnation), leadership.term);
             let mut model = self.model.borrow_mut();
             let leader = *model.leaders.entry(term).or_insert(own);
             if leader != own {
@@ -305,11 +305,11 @@ async fn node(
     peers: Rc<RefCell<Vec<IpAddr>>>,
     model: Rc<RefCell<Model>>,
 ) {
-    let life = {
+    let incarnation = {
         let mut model = model.borrow_mut();
-        let lives = model.lives.entry(number).or_default();
-        *lives += 1;
-        *lives
+        let incarnations = model.incarnations.entry(number).or_default();
+        *incarnations += 1;
+        *incarnations
     };
     let dir = shard.create_dir("/data/wal").await.expect("the folder");
     let identity = Identity { node: [number as u8; 16], shard: ShardId(0), generation: 1 };
@@ -322,7 +322,7 @@ async fn node(
     let owner = Owner { group: GROUP, replica: ReplicaId(number) };
     let machine = Recorder {
         node: number,
-        life,
+        incarnation,
         model: model.clone(),
         leads: Cell::new(false),
         unflushed: Vec::new(),

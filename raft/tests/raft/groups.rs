@@ -53,7 +53,7 @@ struct Model {
     committed: BTreeMap<(u64, Index), (Term, Bytes)>,
     terms: BTreeMap<u64, Term>,
     violation: Option<String>,
-    lives: u64,
+    incarnations: u64,
     found_again: u64,
 }
 
@@ -63,7 +63,7 @@ impl Model {
     }
 }
 
-/// A machine that reports to the model and keeps the entries of its own life.
+/// A machine that reports to the model and keeps the entries of its own incarnation.
 struct Recorder {
     group: u64,
     model: Rc<RefCell<Model>>,
@@ -166,7 +166,7 @@ impl Node {
             node.shard.sleep(Duration::from_millis(1)).await;
         }
         node.check(&recovered).await;
-        node.model.borrow_mut().lives += 1;
+        node.model.borrow_mut().incarnations += 1;
         node
     }
 
@@ -243,7 +243,7 @@ impl Node {
 }
 
 /// Runs one node through several crashes. Returns the violation, if any, and counters.
-fn life(seed: u64, mutation: Option<Mutation>) -> (Option<String>, u64, u64, u64) {
+fn run_seed(seed: u64, mutation: Option<Mutation>) -> (Option<String>, u64, u64, u64) {
     let sim = Simulation::new(seed, SimOptions::default());
     if let Some(mutation) = mutation {
         sim.mutate(mutation);
@@ -274,33 +274,36 @@ fn life(seed: u64, mutation: Option<Mutation>) -> (Option<String>, u64, u64, u64
     let trace_hash = sim.trace_hash();
     drop(sim);
     let model = outside.borrow();
-    (model.violation.clone(), model.lives, model.found_again, trace_hash)
+    (model.violation.clone(), model.incarnations, model.found_again, trace_hash)
 }
 
 #[test]
 fn nothing_committed_is_lost_in_power_cuts() {
     let test = "-p chronik-raft --test raft nothing_committed";
     let counts = rt::sim::for_seeds(test, SEEDS, |seed| {
-        let (violation, lives, found_again, _) = life(seed, None);
+        let (violation, incarnations, found_again, _) = run_seed(seed, None);
         assert_eq!(violation, None, "seed {seed}");
-        (lives, found_again)
+        (incarnations, found_again)
     });
-    let lives: u64 = counts.iter().map(|(lives, _)| lives).sum();
+    let incarnations: u64 = counts.iter().map(|(incarnations, _)| incarnations).sum();
     let found_again: u64 = counts.iter().map(|(_, found_again)| found_again).sum();
     let seeds = counts.len() as u64;
-    assert!(lives >= 3 * seeds && found_again >= 100 * seeds, "{lives} lives, {found_again}");
+    assert!(
+        incarnations >= 3 * seeds && found_again >= 100 * seeds,
+        "{incarnations} lives, {found_again}"
+    );
 }
 
 #[test]
 fn a_seed_gives_one_trace() {
-    assert_eq!(life(3, None), life(3, None));
+    assert_eq!(run_seed(3, None), run_seed(3, None));
 }
 
 #[test]
 fn an_empty_ready_reported_early_is_revealed() {
     let mutation = Mutation::EmptyReadyReportedEarly;
     rt::sim::assert_revealed(mutation, SEEDS, &["is not durable"], |seed| {
-        life(seed, Some(mutation)).0.map_or(Ok(()), Err)
+        run_seed(seed, Some(mutation)).0.map_or(Ok(()), Err)
     });
 }
 

@@ -1,7 +1,7 @@
 //! The simulated backend of a shard: the part of the simulation that belongs to its node.
 //!
-//! A host belongs to one life of one node, from a start to a crash or stop. After the end of that
-//! life, operations have no effect on the disk or the network, and never complete. So destructors
+//! A host belongs to one incarnation of one node, from a start to a crash or stop. After the end of that
+//! incarnation, operations have no effect on the disk or the network, and never complete. So destructors
 //! that run while a crash drops the tasks cannot change anything.
 
 use std::cell::OnceCell;
@@ -47,13 +47,13 @@ impl Cost {
 pub(crate) struct Host {
     sim: Rc<Inner>,
     node: usize,
-    life: u64,
+    incarnation: u64,
     pub(super) cpu: Rc<OnceCell<Cpu>>,
 }
 
 impl Host {
-    pub(super) fn new(sim: Rc<Inner>, node: usize, life: u64) -> Host {
-        Host { sim, node, life, cpu: Rc::default() }
+    pub(super) fn new(sim: Rc<Inner>, node: usize, incarnation: u64) -> Host {
+        Host { sim, node, incarnation, cpu: Rc::default() }
     }
 
     pub(crate) fn cpu_time(&self) -> Duration {
@@ -78,7 +78,7 @@ impl Host {
     }
 
     pub(super) fn owner(&self) -> Option<(usize, u64)> {
-        Some((self.node, self.life))
+        Some((self.node, self.incarnation))
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -99,11 +99,11 @@ impl Host {
         }
     }
 
-    /// Whether the life of this host continues.
+    /// Whether the incarnation of this host continues.
     pub(super) fn is_alive(&self) -> bool {
         let state = self.sim.state.borrow();
         let node = &state.nodes[self.node];
-        node.running && node.life == self.life
+        node.running && node.incarnation == self.incarnation
     }
 
     pub(crate) fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {

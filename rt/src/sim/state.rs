@@ -78,7 +78,7 @@ enum Pick {
 type Act = Box<dyn FnOnce(&mut State, u64)>;
 
 pub(super) struct Event {
-    /// The node and life to which the event belongs. It has no effect if that life has ended.
+    /// The node and incarnation to which the event belongs. It has no effect if that incarnation has ended.
     pub(super) owner: Option<(usize, u64)>,
     pub(super) act: Act,
 }
@@ -88,8 +88,8 @@ pub(super) struct Node {
     /// The number of shards from the next start on.
     pub(super) shards: u16,
     pub(super) ip: IpAddr,
-    /// The number of the node's present life. Handles of earlier lives have no effect.
-    pub(super) life: u64,
+    /// The number of the node's present incarnation. Handles of earlier incarnations have no effect.
+    pub(super) incarnation: u64,
     pub(super) running: bool,
     /// Whether its tasks are stopped.
     pub(super) paused: bool,
@@ -127,7 +127,7 @@ impl Trace {
 }
 
 impl State {
-    /// Schedules `act`. It has no effect if the owner's life ends before.
+    /// Schedules `act`. It has no effect if the owner's incarnation ends before.
     pub(super) fn at(
         &mut self,
         time: u64,
@@ -158,9 +158,9 @@ impl State {
     }
 
     fn alive(&self, owner: Option<(usize, u64)>) -> bool {
-        owner.is_none_or(|(node, life)| {
+        owner.is_none_or(|(node, incarnation)| {
             let node = &self.nodes[node];
-            node.running && node.life == life
+            node.running && node.incarnation == incarnation
         })
     }
 
@@ -221,7 +221,7 @@ impl Inner {
                     (number / 250) as u8,
                     (number % 250) as u8 + 1,
                 )),
-                life: 0,
+                incarnation: 0,
                 running: false,
                 paused: false,
                 powered: true,
@@ -249,18 +249,18 @@ impl Inner {
     /// Starts a node that is not running.
     pub(super) fn start(self: &Rc<Self>, number: usize) {
         let main = Rc::clone(&self.mains.borrow()[number]);
-        let (count, life, seeds) = {
+        let (count, incarnation, seeds) = {
             let mut state = self.state.borrow_mut();
             let node = &mut state.nodes[number];
             assert!(!node.running, "node {} is already running", node.name);
-            node.life += 1;
+            node.incarnation += 1;
             node.running = true;
             node.paused = false;
             node.powered = true;
-            let (count, life) = (node.shards, node.life);
-            state.trace.add(&[1, number as u64, life]);
+            let (count, incarnation) = (node.shards, node.incarnation);
+            state.trace.add(&[1, number as u64, incarnation]);
             let seeds: Vec<u64> = (0..count).map(|_| state.rng.u64(..)).collect();
-            (count, life, seeds)
+            (count, incarnation, seeds)
         };
         let common = Arc::new(Mutex::new(BTreeMap::new()));
         for (id, seed) in seeds.into_iter().enumerate() {
@@ -272,7 +272,7 @@ impl Inner {
                 timers: RefCell::new(Timers::default()),
                 rng: RefCell::new(fastrand::Rng::with_seed(seed)),
                 common: Arc::clone(&common),
-                backend: Backend::Sim(Host::new(Rc::clone(self), number, life)),
+                backend: Backend::Sim(Host::new(Rc::clone(self), number, incarnation)),
                 pending_io: crate::PendingIo::default(),
                 long_polls: Default::default(),
                 devices: Default::default(),
@@ -301,7 +301,7 @@ impl Inner {
         own.map(|core| (core.id, host_of(core).clone())).collect()
     }
 
-    /// Ends a node's life: first its handles lose their effect, then its tasks are dropped.
+    /// Ends a node's incarnation: first its handles lose their effect, then its tasks are dropped.
     pub(super) fn crash(self: &Rc<Self>, number: usize, kind: CrashKind) {
         {
             let mut guard = self.state.borrow_mut();
@@ -311,7 +311,7 @@ impl Inner {
                 return;
             }
             let was_running = std::mem::replace(&mut node.running, false);
-            node.life += 1;
+            node.incarnation += 1;
             state.crashes_due.remove(&number);
             state.stops_due.remove(&number);
             state.trace.add(&[2, number as u64, kind as u64]);
@@ -554,7 +554,7 @@ impl Inner {
 }
 
 /// Waits for the result of an event. Never resolves if the event was dropped because its owner's
-/// life has ended.
+/// incarnation has ended.
 pub(super) async fn received<T>(receiver: oneshot::Receiver<T>) -> T {
     match receiver.await {
         Ok(value) => value,

@@ -16,7 +16,7 @@ use chronik_rt::{FileOptions, ListenOptions, Mutation, Shard, ShardChannels, Sha
 const DIRECT: FileOptions = FileOptions::READ_WRITE_DIRECT;
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// A simulation with one node that runs `main` once per life until it returns.
+/// A simulation with one node that runs `main` once per incarnation until it returns.
 fn node<M, F>(seed: u64, main: M) -> (Simulation, NodeId)
 where
     M: Fn(Shard) -> F + 'static,
@@ -186,7 +186,7 @@ fn replace_survives_a_power_cut_at_every_step() {
 }
 
 #[test]
-fn destructors_of_a_crashed_life_do_nothing() {
+fn destructors_of_a_crashed_incarnation_do_nothing() {
     struct WriteOnDrop(Shard, chronik_rt::File);
     impl Drop for WriteOnDrop {
         fn drop(&mut self) {
@@ -686,10 +686,10 @@ async fn sum_of_all(shard: Shard, node: u64, totals: &RefCell<Vec<u64>>) {
 }
 
 #[test]
-fn a_crash_comes_at_any_poll_and_common_values_end_with_a_life() {
+fn a_crash_comes_at_any_poll_and_common_values_end_with_an_incarnation() {
     for polls in 1..60 {
-        let lives = Rc::new(Cell::new(0));
-        let count = Rc::clone(&lives);
+        let incarnations = Rc::new(Cell::new(0));
+        let count = Rc::clone(&incarnations);
         let (sim, a) = node(polls, move |shard| {
             count.set(count.get() + 1);
             async move {
@@ -709,7 +709,7 @@ fn a_crash_comes_at_any_poll_and_common_values_end_with_a_life() {
         sim.restart(a);
         finish(&sim, a);
         assert_eq!(sim.disk(a).read_file("/d/f"), Some(vec![9; 100]));
-        assert_eq!(lives.get(), 2);
+        assert_eq!(incarnations.get(), 2);
     }
 }
 

@@ -115,15 +115,15 @@ mod tests {
     #[test]
     fn the_notice_follows_the_lifetime_up_to_a_month() {
         const HOUR_S: u64 = 3600;
-        for (what, life_h, quiet_h, due_h) in [
+        for (what, lifetime_h, quiet_h, due_h) in [
             (Expiring::Certificate, 24, 8, 4),
             (Expiring::Certificate, 90 * 24, 30 * 24, 18 * 24),
             (Expiring::Authority, 3650 * 24, 31 * 24, 30 * 24),
             (Expiring::RevocationList, 72, 12, 6),
         ] {
-            let expiry = Expiry::new(what, String::new(), (0, life_h * HOUR_S));
-            let is_due = |left_h| expiry.is_due((life_h - left_h) * HOUR_S);
-            assert_eq!([quiet_h, due_h, 0].map(is_due), [false, true, true], "{life_h} hours");
+            let expiry = Expiry::new(what, String::new(), (0, lifetime_h * HOUR_S));
+            let is_due = |left_h| expiry.is_due((lifetime_h - left_h) * HOUR_S);
+            assert_eq!([quiet_h, due_h, 0].map(is_due), [false, true, true], "{lifetime_h} hours");
         }
     }
 }

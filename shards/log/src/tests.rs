@@ -97,7 +97,7 @@ impl EntryReader for FakeWal {
 /// that had been silent for longest.
 const REMEMBERED: u64 = 100;
 /// What the state says of each: its index, and this in all. A checkpoint has room for 51, so that
-/// each life of `power.rs` writes to state files.
+/// each incarnation of `power.rs` writes to state files.
 const REMEMBERED_BYTES: usize = 160;
 
 /// What a restart has of the producers' state: that of one moment, not before the checkpoint's.

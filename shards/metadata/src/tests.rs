@@ -149,8 +149,8 @@ fn a_topic_begins_above_every_epoch_that_its_name_had() {
     let mut state = with_broker();
     let mut seen = Term(0);
     let delete = |id| Command::DeleteTopics { topics: vec![topic_id(id)] };
-    for (life, elections) in (5..).zip([1, 3, 8, 9, 40, 0, 1]) {
-        one(&mut state, create(life, "t", 1)).unwrap();
+    for (incarnation, elections) in (5..).zip([1, 3, 8, 9, 40, 0, 1]) {
+        one(&mut state, create(incarnation, "t", 1)).unwrap();
         let begins = state.image().topic("t").unwrap().partitions[0].first_term.next();
         assert!(begins > seen, "epoch {begins} after {seen}");
         seen = begins;
@@ -163,12 +163,12 @@ fn a_topic_begins_above_every_epoch_that_its_name_had() {
             assert!(seen <= state.image().epochs_max());
         }
         // Another topic that stays, and a partition that comes later.
-        one(&mut state, create(100 + life, &format!("other{life}"), 1)).unwrap();
+        one(&mut state, create(100 + incarnation, &format!("other{incarnation}"), 1)).unwrap();
         let added = vec![vec![NodeId(1)]];
-        let more = MorePartitions { topic: topic_id(life), expected: 1, added };
+        let more = MorePartitions { topic: topic_id(incarnation), expected: 1, added };
         one(&mut state, Command::CreatePartitions { topics: vec![more] }).unwrap();
         seen = seen.max(state.image().topic("t").unwrap().partitions[1].first_term.next());
-        one(&mut state, delete(life)).unwrap();
+        one(&mut state, delete(incarnation)).unwrap();
         state = State::restore(&state.snapshot()).unwrap();
     }
     // Far beyond what a cluster sees, terms still fit into 31 bits.

@@ -194,7 +194,7 @@ impl Broker {
         self.child.id()
     }
 
-    /// Everything that the broker has printed, in all its lives.
+    /// Everything that the broker has printed, in all its incarnations.
     pub fn log(&self) -> String {
         self.lines.lock().unwrap().join("\n")
     }

@@ -128,8 +128,8 @@ async fn invent(shard: Shard) {
     loop {
         for number in 0..250 {
             let (node, uuid) = (wal::NodeId(number), Uuid::from_u128(1000 + number as u128));
-            let (life, host) = (shard.wall_ms() as u64, format!("10.9.9.{number}"));
-            let own = Member::new(node, uuid, life, host, [7946, 9093]);
+            let (generation, host) = (shard.wall_ms() as u64, format!("10.9.9.{number}"));
+            let own = Member::new(node, uuid, generation, host, [7946, 9093]);
             for (_, datagram) in Gossip::new(own, None, "test", 1).call(target, shard.now()).send {
                 socket.send_to(&datagram, target).expect("the node is there");
             }

@@ -97,8 +97,9 @@ pub async fn work(
     let (shard, mut has_failed) = (&client.shard, false);
     while !history.borrow().finish {
         // A kill drops the worker's connections, wherever it is.
-        let life = if client.one_in(8) { client.any_time(16) } else { Duration::from_secs(3_600) };
-        let outcome = shard.timeout(life, worker.step(has_failed)).await;
+        let lifetime =
+            if client.one_in(8) { client.any_time(16) } else { Duration::from_secs(3_600) };
+        let outcome = shard.timeout(lifetime, worker.step(has_failed)).await;
         if let Ok(Err(code)) = outcome {
             let is_overtaken = code == OUT_OF_ORDER && !worker.producer.bumps;
             assert!(FENCED.contains(&code) || is_overtaken, "worker {name} gets error {code}");

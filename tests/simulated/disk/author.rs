@@ -23,7 +23,7 @@ use shards::metadata;
 use shards::Broker;
 
 use crate::connection::Broken;
-use crate::disk::known::{Known, Life, PARTITIONS, TOPIC};
+use crate::disk::known::{Known, TopicState, PARTITIONS, TOPIC};
 use crate::disk::wire;
 
 pub const PORT: u16 = 9092;
@@ -306,12 +306,12 @@ async fn come_and_go(
     known: Shared,
 ) -> Result<(), Broken> {
     let mut client = wire::connect(&shard, address).await;
-    let set = |name: &str, life| known.borrow_mut().others.insert(name.to_owned(), life);
+    let set = |name: &str, state| known.borrow_mut().others.insert(name.to_owned(), state);
     for number in 0..size.topics {
         let name = format!("passing{number}");
-        set(&name, Life::Creating);
+        set(&name, TopicState::Creating);
         expect(client.create_topic(&name, 2, &[]).await?, "create")?;
-        set(&name, Life::There);
+        set(&name, TopicState::There);
         let id = client.init_producer().await?;
         for first in 0..3 {
             expect(
@@ -321,9 +321,9 @@ async fn come_and_go(
         }
         shard.sleep(Duration::from_millis(40)).await;
         if number % 2 == 0 {
-            set(&name, Life::Deleting);
+            set(&name, TopicState::Deleting);
             expect(client.delete_topic(&name).await?, "delete")?;
-            set(&name, Life::Gone);
+            set(&name, TopicState::Gone);
         }
     }
     Ok(())

@@ -22,7 +22,7 @@ pub struct Partition {
 
 /// How far a topic's life got. In flight: requested, without a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Life {
+pub enum TopicState {
     Creating,
     There,
     Deleting,
@@ -38,7 +38,7 @@ pub struct Known {
     pub committed: i64,
     pub commit_sent: i64,
     /// Topics that come and go meanwhile.
-    pub others: BTreeMap<String, Life>,
+    pub others: BTreeMap<String, TopicState>,
     /// Asks for some further batches of each partition.
     pub more: bool,
     /// Clients that have nothing more to do.

@@ -32,7 +32,7 @@ struct OldDirectory {
     batches: Rc<Vec<(String, i32, i64, u32)>>,
 }
 
-/// A node on a disk. Each of its lives ends with the batches that it lacks, or with the error of its start.
+/// A node on a disk. Each of its incarnations ends with the batches that it lacks, or with the error of its start.
 struct Run {
     sim: Simulation,
     node: NodeId,

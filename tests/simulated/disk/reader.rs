@@ -18,7 +18,7 @@ use rt::Shard;
 
 use crate::connection::{Broken, Connection};
 use crate::disk::author::{self, Refusal, FIRST_MS, PORT, SHARDS};
-use crate::disk::known::{Known, Life, PARTITIONS, TOPIC};
+use crate::disk::known::{Known, TopicState, PARTITIONS, TOPIC};
 use crate::disk::said;
 use crate::disk::wire;
 use crate::job::Job;
@@ -296,11 +296,11 @@ async fn offsets(client: &mut Connection, known: &Known) -> Result<Fate, Broken>
 
 async fn topics(client: &mut Connection, known: &Known) -> Result<Fate, Broken> {
     let there = client.topics().await?;
-    for (name, life) in &known.others {
+    for (name, state) in &known.others {
         let found = there.contains(name);
-        match life {
-            Life::There if !found => return wrong(format!("{name} is gone")),
-            Life::Gone if found => return wrong(format!("{name} is back")),
+        match state {
+            TopicState::There if !found => return wrong(format!("{name} is gone")),
+            TopicState::Gone if found => return wrong(format!("{name} is back")),
             _ => {}
         }
     }

@@ -142,8 +142,8 @@ async fn commits(
             *next += 1;
             let at = {
                 let mut history = history.borrow_mut();
-                let life = history.lives;
-                history.offsets.attempt(PLAIN_GROUP, 0, *next, life)
+                let incarnation = history.incarnations;
+                history.offsets.attempt(PLAIN_GROUP, 0, *next, incarnation)
             };
             let code = wire::commit(client, PLAIN_GROUP, None, (0, *next)).await?;
             if code != NO_ERROR {
@@ -163,8 +163,8 @@ pub async fn read_offset(
     group: &'static str,
     place: wire::Place,
 ) -> Result<i64, Broken> {
-    let life = history.borrow().lives;
-    let view = history.borrow().offsets.view(group, place, life);
+    let incarnation = history.borrow().incarnations;
+    let view = history.borrow().offsets.view(group, place, incarnation);
     let offset = wire::committed(client, group, place).await?;
     let mut history = history.borrow_mut();
     let offset = offset.map_err(|code| {

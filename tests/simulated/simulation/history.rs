@@ -168,8 +168,8 @@ pub struct History {
     pub audits: Vec<Audit>,
     /// How far the audit under way has come, and its last response.
     pub audit_progress: BTreeMap<Place, (i64, i16)>,
-    pub lives: u32,
-    /// The partitions that each life has found, which die with it.
+    pub incarnations: u32,
+    /// The partitions that each incarnation has found, which die with it.
     pub partitions: Vec<Weak<RefCell<Partition>>>,
     /// Starts that failed: whether durable state was given up, and the message.
     pub failed_starts: Vec<(bool, String)>,

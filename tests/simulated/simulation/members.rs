@@ -57,7 +57,7 @@ pub async fn run(shard: Shard, address: SocketAddr, history: Shared) {
         Member { shard: shard.clone(), history: history.clone(), id: "".into(), founded: false };
     loop {
         let mut client = wire::connect(&shard, address).await;
-        match member.life(&mut client).await {
+        match member.session(&mut client).await {
             Ok(()) => break,
             Err(Broken) => shard.sleep(Duration::from_millis(30)).await,
         }
@@ -71,7 +71,7 @@ pub async fn run(shard: Shard, address: SocketAddr, history: Shared) {
 }
 
 impl Member {
-    async fn life(&mut self, client: &mut Connection) -> Result<(), Broken> {
+    async fn session(&mut self, client: &mut Connection) -> Result<(), Broken> {
         if client.find_coordinator(GROUP).await? != NO_ERROR {
             return Err(Broken);
         }
@@ -100,8 +100,8 @@ impl Member {
         }
         let number = {
             let mut history = self.history.borrow_mut();
-            let life = history.lives;
-            history.offsets.attempt(GROUP, 0, 0, life)
+            let incarnation = history.incarnations;
+            history.offsets.attempt(GROUP, 0, 0, incarnation)
         };
         let code = wire::commit(client, GROUP, None, (0, 0)).await?;
         match code {
@@ -217,8 +217,8 @@ impl Member {
     ) -> Result<i16, Broken> {
         let (newest, number) = {
             let mut history = self.history.borrow_mut();
-            let life = history.lives;
-            (history.owners.newest(), history.offsets.attempt(GROUP, place, offset, life))
+            let incarnation = history.incarnations;
+            (history.owners.newest(), history.offsets.attempt(GROUP, place, offset, incarnation))
         };
         let membership = Some((generation, &*self.id));
         let code = wire::commit(client, GROUP, membership, (place, offset)).await?;

@@ -12,15 +12,15 @@ use crate::simulation::wire::{name_of, Place};
 #[derive(Debug, Clone)]
 struct Attempt {
     offset: i64,
-    /// The broker's life in which it was sent.
-    life: u32,
+    /// The broker's incarnation in which it was sent.
+    incarnation: u32,
     /// It may have happened, or happen yet.
     open: bool,
 }
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The last one acknowledged or read, and in which life.
+    /// The last one acknowledged or read, and in which incarnation.
     certain: Option<(i64, u32)>,
     attempts: Vec<Attempt>,
 }
@@ -32,10 +32,10 @@ impl Known {
         std::iter::once(certain).chain(open.map(|attempt| attempt.offset)).collect()
     }
 
-    /// What earlier lives left open is decided by what this one says.
-    fn settle(&mut self, offset: i64, life: u32) {
-        self.certain = Some((offset, life));
-        let earlier = self.attempts.iter_mut().filter(|attempt| attempt.life < life);
+    /// What earlier incarnations left open is decided by what this one says.
+    fn settle(&mut self, offset: i64, incarnation: u32) {
+        self.certain = Some((offset, incarnation));
+        let earlier = self.attempts.iter_mut().filter(|attempt| attempt.incarnation < incarnation);
         earlier.for_each(|attempt| attempt.open = false);
     }
 }
@@ -50,22 +50,28 @@ pub struct Offsets {
 pub struct View {
     possible: Vec<i64>,
     attempts: usize,
-    life: u32,
+    incarnation: u32,
 }
 
 impl Offsets {
     /// A commit is sent; its number.
-    pub fn attempt(&mut self, group: &'static str, place: Place, offset: i64, life: u32) -> usize {
+    pub fn attempt(
+        &mut self,
+        group: &'static str,
+        place: Place,
+        offset: i64,
+        incarnation: u32,
+    ) -> usize {
         let attempts = &mut self.known.entry((group, place)).or_default().attempts;
-        attempts.push(Attempt { offset, life, open: true });
+        attempts.push(Attempt { offset, incarnation, open: true });
         attempts.len() - 1
     }
 
     pub fn acknowledged(&mut self, group: &'static str, place: Place, number: usize) {
         let known = self.known.entry((group, place)).or_default();
-        let Attempt { offset, life, .. } = known.attempts[number];
+        let Attempt { offset, incarnation, .. } = known.attempts[number];
         known.attempts[number].open = false;
-        known.settle(offset, life);
+        known.settle(offset, incarnation);
     }
 
     /// The commit has certainly not happened.
@@ -74,10 +80,10 @@ impl Offsets {
         known.attempts[number].open = false;
     }
 
-    pub fn view(&self, group: &'static str, place: Place, life: u32) -> View {
+    pub fn view(&self, group: &'static str, place: Place, incarnation: u32) -> View {
         let known = self.known.get(&(group, place));
         let possible = known.map_or_else(|| vec![-1], Known::possible);
-        View { possible, attempts: known.map_or(0, |known| known.attempts.len()), life }
+        View { possible, attempts: known.map_or(0, |known| known.attempts.len()), incarnation }
     }
 
     /// An offset was read by a request that began with this view. `alone`: nobody else commits.
@@ -100,8 +106,8 @@ impl Offsets {
             ));
         }
         let quiet = known.attempts.len() == view.attempts;
-        if quiet && known.certain.is_none_or(|(_, life)| life < view.life) {
-            known.settle(offset, view.life);
+        if quiet && known.certain.is_none_or(|(_, incarnation)| incarnation < view.incarnation) {
+            known.settle(offset, view.incarnation);
         }
         Ok(())
     }

@@ -70,7 +70,7 @@ pub struct Report {
     /// Records.
     pub acknowledged: u64,
     pub batches_read: u64,
-    pub lives: u64,
+    pub incarnations: u64,
     pub power_cuts: u64,
     pub kills: u64,
     pub stops: u64,
@@ -101,7 +101,7 @@ impl Report {
         [
             ("records acknowledged", &mut self.acknowledged),
             ("batches read", &mut self.batches_read),
-            ("lives", &mut self.lives),
+            ("lives", &mut self.incarnations),
             ("power cuts", &mut self.power_cuts),
             ("kills", &mut self.kills),
             ("stops in order", &mut self.stops),
@@ -169,7 +169,7 @@ fn options(flush: FlushMode, cache_bytes: u64) -> Options {
 
 async fn broker(shard: Shard, options: Arc<Options>, history: Shared, stop: Rc<Cell<bool>>) {
     if shard.id().0 == 0 {
-        history.borrow_mut().lives += 1;
+        history.borrow_mut().incarnations += 1;
     }
     let stopped = || async {
         while !stop.get() {
@@ -243,8 +243,9 @@ impl Stage {
         let options = Arc::new(options);
         let (history, stop) = (Shared::default(), Rc::new(Cell::new(false)));
         history.borrow_mut().mutated = mutation.is_some();
-        let (lives, switch) = (history.clone(), stop.clone());
-        let main = move |shard| broker(shard, options.clone(), lives.clone(), switch.clone());
+        let (incarnations, switch) = (history.clone(), stop.clone());
+        let main =
+            move |shard| broker(shard, options.clone(), incarnations.clone(), switch.clone());
         let node = sim.add_node("broker", 1 + random(3) as u16, main);
         let address = SocketAddr::new(sim.address(node), PORT);
         Stage {
@@ -421,7 +422,7 @@ impl Stage {
         let history = self.history.borrow();
         self.report.acknowledged = history.acknowledged() as u64;
         self.report.batches_read = history.batches_read;
-        self.report.lives = u64::from(history.lives);
+        self.report.incarnations = u64::from(history.incarnations);
         self.report.generations = history.owners.newest() as u64;
         self.report.deleted = history.floor(DELETED).log_start as u64;
         Ok(self.report)

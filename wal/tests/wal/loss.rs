@@ -12,13 +12,13 @@ use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 use crate::common::{checkpoint, entry, finish, open, open_with, owner, vote, OPTIONS};
 
 const REACHED: &str = "/data/wal/reached";
-/// Entries of the first life, each in a frame of its own: three files, and one prepared.
+/// Entries of the first incarnation, each in a frame of its own: three files, and one prepared.
 const ENTRIES: u64 = 12;
 static BODY: [u8; 20_000] = [7; 20_000];
 
 type Opened = Result<Recovered, WalError>;
 
-/// How the first life of a log ends.
+/// How the first incarnation of a log ends.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum End {
     Stopped,
@@ -31,7 +31,7 @@ struct Ground {
     sim: Simulation,
     node: NodeId,
     told: Rc<RefCell<Option<Opened>>>,
-    /// Its later lives deal with what was lost.
+    /// Its later incarnations deal with what was lost.
     settles: Rc<Cell<bool>>,
 }
 

@@ -60,7 +60,7 @@ struct Job {
     groups: u64,
     /// Segments cannot be written now.
     disk_full: Cell<bool>,
-    /// Bytes of data that became durable, over all lives.
+    /// Bytes of data that became durable, over all incarnations.
     taken_bytes: Cell<u64>,
     /// What the log looked like when data was last refused.
     refused: RefCell<String>,

@@ -23,13 +23,13 @@ const SHORTEST: Rules = Rules {
     mutation: None,
 };
 
-/// The UUID of a node's data directory; a lost one is replaced by that of the next life.
-fn directory(node: NodeId, life: u8) -> Uuid {
-    Uuid::from_u128((node.0 as u128) << 8 | u128::from(life))
+/// The UUID of a node's data directory; a lost one is replaced by that of the next generation.
+fn directory(node: NodeId, generation: u8) -> Uuid {
+    Uuid::from_u128((node.0 as u128) << 8 | u128::from(generation))
 }
 
 /// Node `node` with these peers, at its `start`th start.
-fn config(node: i32, list: &[i32], life: u8, start: u8) -> Config {
+fn config(node: i32, list: &[i32], generation: u8, start: u8) -> Config {
     let node = NodeId(node);
     let peers = list.iter().map(|id| Peer {
         node: NodeId(*id),
@@ -38,25 +38,25 @@ fn config(node: i32, list: &[i32], life: u8, start: u8) -> Config {
     Config {
         cluster_name: "chronik".into(),
         node,
-        uuid: directory(node, life),
+        uuid: directory(node, generation),
         founders: Founders::Listed,
         peers: peers.collect(),
         gaps: Gaps::default(),
         manual: false,
         cluster_id: Uuid::from_u128(
-            1 << 64 | directory(node, life).as_u128() << 8 | u128::from(start),
+            1 << 64 | directory(node, generation).as_u128() << 8 | u128::from(start),
         ),
     }
 }
 
 /// A node that knows only addresses, and how many founding members there are to be.
-fn guessing(node: i32, expected: u16, life: u8, start: u8) -> Config {
-    Config { founders: Founders::Expected(expected), ..config(node, &[node], life, start) }
+fn guessing(node: i32, expected: u16, generation: u8, start: u8) -> Config {
+    Config { founders: Founders::Expected(expected), ..config(node, &[node], generation, start) }
 }
 
 /// A node that takes the founding members from a directory.
-fn naming(node: i32, life: u8, start: u8) -> Config {
-    Config { founders: Founders::Named, ..config(node, &[node], life, start) }
+fn naming(node: i32, generation: u8, start: u8) -> Config {
+    Config { founders: Founders::Named, ..config(node, &[node], generation, start) }
 }
 
 /// A view of a directory in which all nodes have responded.

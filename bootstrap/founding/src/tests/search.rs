@@ -44,8 +44,8 @@ struct Node {
     machine: Option<Founding>,
     disk: Option<Stored>,
     starts: u8,
-    life: u8,
-    /// An earlier life of the disk had votes on it.
+    generation: u8,
+    /// An earlier generation of the disk had votes on it.
     lost_votes: bool,
     /// Its latest vote changed its list to one that no steady view gave.
     hasty: bool,
@@ -66,7 +66,7 @@ struct State {
 impl Node {
     fn new(index: usize) -> Node {
         let (lost_votes, hasty) = (false, false);
-        Node { index, machine: None, disk: None, starts: 0, life: 0, lost_votes, hasty }
+        Node { index, machine: None, disk: None, starts: 0, generation: 0, lost_votes, hasty }
     }
 }
 
@@ -179,12 +179,12 @@ const SOUND: Scene = Scene {
 };
 
 impl Scene {
-    fn config(&self, index: usize, life: u8, start: u8) -> Config {
+    fn config(&self, index: usize, generation: u8, start: u8) -> Config {
         let (node, count) = (id(index).0, self.lists.len() as u16);
         match self.guess {
-            _ if self.is_named() => naming(node, life, start),
-            true => guessing(node, count, life, start),
-            false => config(node, self.lists[index], life, start),
+            _ if self.is_named() => naming(node, generation, start),
+            true => guessing(node, count, generation, start),
+            false => config(node, self.lists[index], generation, start),
         }
     }
 
@@ -194,7 +194,7 @@ impl Scene {
 
     fn start(&self, node: &Node) -> (Founding, Effects) {
         let rules = Rules { mutation: self.mutation, named_min: self.named_min, ..SHORTEST };
-        let own = self.config(node.index, node.life, node.starts);
+        let own = self.config(node.index, node.generation, node.starts);
         let (mut machine, effects) =
             Founding::start_with(own, node.disk.clone(), rules).expect("a sound configuration");
         if let Some([(nodes, is_steady), ..]) = self.views.get(node.index) {
@@ -302,7 +302,7 @@ impl Search {
         union
     }
 
-    /// Every majority with the new life contains a node that remembers the old one. Without that, no
+    /// Every majority with the new generation contains a node that remembers the old one. Without that, no
     /// algorithm could tell it from a first start.
     fn may_lose_disk(&self, state: &State, node: &Node) -> bool {
         let count = self.scene.lists.len();
@@ -311,7 +311,7 @@ impl Search {
             let other = self.nodes.value(*other);
             let known =
                 other.disk.as_ref().and_then(|disk| disk.known.get(&id(node.index)).copied());
-            other.index != node.index && known == Some(directory(id(node.index), node.life))
+            other.index != node.index && known == Some(directory(id(node.index), node.generation))
         };
         let remembering = state.nodes[..count].iter().filter(|other| remembers(other)).count();
         node.disk.is_none() || remembering > count - majority
@@ -349,7 +349,7 @@ impl Search {
             Event::Wipe => {
                 node.lost_votes |= node.disk.is_some();
                 (node.machine, node.disk) = (None, None);
-                node.life += 1;
+                node.generation += 1;
                 Effects::default()
             }
             Event::View(number) => {
@@ -418,7 +418,7 @@ impl Search {
                 machine.seen.values_mut().for_each(|seen| seen.silent = 0);
             }
         }
-        let known = self.scene.acquainted && node.life == 0 && !is_changed;
+        let known = self.scene.acquainted && node.generation == 0 && !is_changed;
         let hellos = to_all(effects.hello, self.scene.lists.len());
         let messages = effects.reply.into_iter().chain(effects.send.into_iter().map(|(_, m)| m));
         let messages = messages.chain(hellos);
@@ -458,7 +458,7 @@ impl Search {
         if let Stage::Proposing(proposal) = &machine.stage {
             let lost = |other: &u32| {
                 let other = self.nodes.value(*other);
-                let (id, uuid) = (id(other.index), directory(id(other.index), other.life));
+                let (id, uuid) = (id(other.index), directory(id(other.index), other.generation));
                 other.lost_votes && proposal.electorate.get(&id) == Some(&uuid)
             };
             let nodes = &state.nodes[..self.scene.lists.len()];

@@ -60,7 +60,7 @@ struct Node {
     machine: Option<Founding>,
     disk: Option<Stored>,
     starts: u8,
-    life: u8,
+    generation: u8,
     /// When a node that is down starts again.
     start_ms: Option<u64>,
     tick_ms: u64,
@@ -82,7 +82,7 @@ struct Simulation {
     cluster: Option<Cluster>,
     /// A deliberate fault has led to a second one.
     is_split: bool,
-    /// Disks that were lost with votes on them, by their life.
+    /// Disks that were lost with votes on them, by their generation.
     lost: Vec<(NodeId, u8)>,
 }
 
@@ -99,7 +99,7 @@ impl Simulation {
                 machine: None,
                 disk: None,
                 starts: 0,
-                life: 0,
+                generation: 0,
                 start_ms: Some(*start_ms),
                 tick_ms: 0,
                 join_ms: None,
@@ -203,9 +203,9 @@ impl Simulation {
         let own = match self.plan.guess {
             true => {
                 let mistyped = (node.list.len() - usize::from(self.plan.nodes)) as u16;
-                guessing(id, self.plan.expected + mistyped, node.life, node.starts)
+                guessing(id, self.plan.expected + mistyped, node.generation, node.starts)
             }
-            false => config(id, &node.list, node.life, node.starts),
+            false => config(id, &node.list, node.generation, node.starts),
         };
         let own = Config { gaps, ..own };
         let (mut machine, effects) =
@@ -276,9 +276,9 @@ impl Simulation {
             1 if self.may_lose_disk(index) => {
                 let node = &mut self.nodes[index];
                 if node.disk.take().is_some() {
-                    self.lost.push((NodeId(index as i32 + 1), node.life));
+                    self.lost.push((NodeId(index as i32 + 1), node.generation));
                 }
-                node.life += 1;
+                node.generation += 1;
                 self.crash(index);
             }
             2..=5 => drop(self.cut.insert((index, other))),
@@ -295,7 +295,7 @@ impl Simulation {
         }
     }
 
-    /// Every majority with a new life of a disk must contain a node that remembers the old one, and a
+    /// Every majority with a new generation of a disk must contain a node that remembers the old one, and a
     /// majority of nodes must never lose theirs.
     fn may_lose_disk(&self, index: usize) -> bool {
         if self.plan.guess && self.plan.expected < self.plan.nodes.into() {
@@ -305,16 +305,16 @@ impl Simulation {
         let count = self.nodes.len();
         let (majority, node) = (count / 2 + 1, &self.nodes[index]);
         let others = || self.nodes.iter().enumerate().filter(|(other, _)| *other != index);
-        let survivable = |(id, life): (NodeId, u8)| {
+        let survivable = |(id, generation): (NodeId, u8)| {
             let known =
                 |node: &Node| node.disk.as_ref().and_then(|disk| disk.known.get(&id)).copied();
-            let remembers = |node: &Node| known(node) == Some(directory(id, life));
+            let remembers = |node: &Node| known(node) == Some(directory(id, generation));
             let remembering =
                 others().filter(|(other, node)| *other != id.0 as usize - 1 && remembers(node));
             remembering.count() > count - majority
         };
-        let this = node.disk.is_some().then_some((NodeId(index as i32 + 1), node.life));
-        others().filter(|(_, node)| node.life == 0).count() >= majority
+        let this = node.disk.is_some().then_some((NodeId(index as i32 + 1), node.generation));
+        others().filter(|(_, node)| node.generation == 0).count() >= majority
             && self.lost.iter().copied().chain(this).all(survivable)
     }
 
@@ -358,9 +358,9 @@ impl Simulation {
     fn check_votes(&self, index: usize) {
         let Some(machine) = &self.nodes[index].machine else { return };
         if let Stage::Proposing(proposal) = &machine.stage {
-            let life = |uuid: &Uuid| uuid.as_bytes()[15];
+            let generation = |uuid: &Uuid| uuid.as_bytes()[15];
             let lost = |(node, uuid): (&NodeId, &Uuid)| {
-                self.lost.iter().any(|(id, lost)| id == node && *lost < life(uuid))
+                self.lost.iter().any(|(id, lost)| id == node && *lost < generation(uuid))
             };
             let counted = proposal.cluster.is_some() && proposal.electorate.iter().any(lost);
             assert!(!counted, "a vote on lost state: {proposal:?}");
@@ -376,7 +376,7 @@ impl Simulation {
             let Some(machine) = &node.machine else { continue };
             match &machine.stage {
                 Stage::Member { cluster: theirs, .. } => assert_eq!(theirs, cluster),
-                _ if node.life > 0 => {}
+                _ if node.generation > 0 => {}
                 stage => panic!("node {} is left alone: {stage:?}", index + 1),
             }
         }
@@ -395,7 +395,7 @@ impl Simulation {
             let troubles = machine.status().troubles;
             troubles.iter().any(|trouble| trouble.contains("start it again"))
         };
-        let is_lost = self.plan.for_good || self.nodes.iter().any(|node| node.life > 0);
+        let is_lost = self.plan.for_good || self.nodes.iter().any(|node| node.generation > 0);
         let waits = |machine: &&Founding| self.plan.for_good && machine.may_be_incomplete();
         lists.len() > 1 || (is_lost && running.iter().any(|it| says(it) || waits(it)))
     }

@@ -30,20 +30,21 @@ fn tampered_in<F>(
 {
     let sim = Simulation::new(77, SimOptions::default());
     let durable: Rc<Durable> = Rc::default();
-    let (life, done) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
+    let (incarnation, done) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
     let check = Rc::new(check);
     let node = {
-        let (durable, life, done) = (Rc::clone(&durable), Rc::clone(&life), Rc::clone(&done));
+        let (durable, incarnation, done) =
+            (Rc::clone(&durable), Rc::clone(&incarnation), Rc::clone(&done));
         sim.add_node("broker", 1, move |shard| {
             let (durable, done, check) = (Rc::clone(&durable), Rc::clone(&done), Rc::clone(&check));
             let config = config.clone();
-            life.set(life.get() + 1);
-            let life = life.get();
+            incarnation.set(incarnation.get() + 1);
+            let incarnation = incarnation.get();
             async move {
                 let options = LogOptions { cache_bytes: 0, ..LogOptions::default() };
                 let bench = Bench::start(shard, durable, options).await;
                 let partition = bench.open(0, config).await;
-                if life == 1 {
+                if incarnation == 1 {
                     for n in 0..batches {
                         partition.batch(2, payload_bytes, 1_000 + n * 10);
                     }
@@ -51,7 +52,7 @@ fn tampered_in<F>(
                 } else {
                     check(bench, partition).await;
                 }
-                done.set(life);
+                done.set(incarnation);
             }
         })
     };
@@ -363,12 +364,12 @@ fn what_a_full_disk_has_not_synced_is_written_again() {
     const ENOSPC: i32 = 28;
     for (seed, stages) in (0..6).map(|seed| (seed, seed % 2 == 0)) {
         let sim = Simulation::new(seed, SimOptions::default());
-        let (durable, lives, done): (Rc<Durable>, Rc<Cell<u64>>, Rc<Cell<u64>>) =
+        let (durable, incarnations, done): (Rc<Durable>, Rc<Cell<u64>>, Rc<Cell<u64>>) =
             Default::default();
         let (kept, ended) = (Rc::clone(&durable), Rc::clone(&done));
         let node = sim.add_node("broker", 1, move |shard| {
             let (durable, done) = (Rc::clone(&kept), Rc::clone(&ended));
-            let life = lives.replace(lives.get() + 1);
+            let incarnation = incarnations.replace(incarnations.get() + 1);
             async move {
                 let options = LogOptions {
                     dirty_age: Duration::from_millis(3),
@@ -378,7 +379,7 @@ fn what_a_full_disk_has_not_synced_is_written_again() {
                 let bench = Bench::start(shard.clone(), durable, options).await;
                 let config = SegmentConfig { segment_bytes: 200_000, ..small_segments() };
                 let partition = bench.open(0, config).await;
-                if life == 0 {
+                if incarnation == 0 {
                     let flusher = bench.flusher.clone();
                     let rounds =
                         async move { flusher.run().await.expect("a full disk is no fault") };
@@ -392,7 +393,7 @@ fn what_a_full_disk_has_not_synced_is_written_again() {
                     assert!(stages || bench.context.stats().full_disk_rounds > 0);
                 }
                 partition.check_from(Offset(0), 9_000).await.expect("all of it");
-                done.set(life + 1);
+                done.set(incarnation + 1);
             }
         });
         for round in 0..40 {

@@ -69,7 +69,7 @@ fn the_first_entry_moves_with_the_segments_that_are_given_up() {
             let state = partition.log.inner.state.borrow();
             state.closed.iter().map(|segment| segment.base_offset).collect()
         };
-        // A life each: nothing is known of the segment that is given up.
+        // An incarnation each: nothing is known of the segment that is given up.
         for base in &bases[1..] {
             let again = Bench::start(shard.clone(), Rc::clone(&bench.durable), options()).await;
             let partition = again.open(0, small_segments()).await;

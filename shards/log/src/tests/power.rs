@@ -27,11 +27,11 @@ async fn broker(
     shard: Shard,
     durable: Rc<Durable>,
     starts: Starts,
-    lives: Rc<Cell<u64>>,
+    incarnations: Rc<Cell<u64>>,
     keeps: bool,
 ) {
-    let life = lives.get();
-    lives.set(life + 1);
+    let incarnation = incarnations.get();
+    incarnations.set(incarnation + 1);
     let mut dice = Dice(shard.random());
     let options = LogOptions {
         cache_bytes: 30_000 + dice.below(200_000),
@@ -48,8 +48,8 @@ async fn broker(
     let bench = Bench::start(shard.clone(), durable, options).await;
     let mut partitions = Vec::new();
     for number in 0..PARTITIONS {
-        // Other settings in each life: a segment that is begun keeps its straddling batch.
-        let segment_bytes = 10_000 + dice.below([60_000, 600_000][life as usize % 2]);
+        // Other settings in each incarnation: a segment that is begun keeps its straddling batch.
+        let segment_bytes = 10_000 + dice.below([60_000, 600_000][incarnation as usize % 2]);
         let config = SegmentConfig { segment_bytes, ..small_segments() };
         let partition = bench.open(number, config).await;
         let start = starts.borrow().get(&number).copied().unwrap_or_default();
@@ -150,18 +150,19 @@ fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
     let keeps = seed % 2 == 1;
     let mut dice = Dice(seed ^ 0x5eed);
     let durable: Rc<Durable> = Rc::default();
-    let (starts, lives): (Starts, _) = (Rc::default(), Rc::new(Cell::new(0)));
+    let (starts, incarnations): (Starts, _) = (Rc::default(), Rc::new(Cell::new(0)));
     let main = {
-        let (durable, starts, lives) = (Rc::clone(&durable), Rc::clone(&starts), Rc::clone(&lives));
+        let (durable, starts, incarnations) =
+            (Rc::clone(&durable), Rc::clone(&starts), Rc::clone(&incarnations));
         move |shard| {
-            broker(shard, Rc::clone(&durable), Rc::clone(&starts), Rc::clone(&lives), keeps)
+            broker(shard, Rc::clone(&durable), Rc::clone(&starts), Rc::clone(&incarnations), keeps)
         }
     };
     let node = sim.add_node("broker", 1, main);
     let roomy = sim.disk(node).space().total_bytes;
-    for life in 0..12 {
+    for incarnation in 0..12 {
         let mut limit = Duration::from_secs(3);
-        if life % 4 == 2 {
+        if incarnation % 4 == 2 {
             let space = sim.disk(node).space();
             let used = space.total_bytes - space.available_bytes;
             sim.disk(node).set_capacity(used + 10_000 * seed.min(9));
@@ -182,7 +183,7 @@ fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
     }
     sim.run_for(Duration::from_millis(if keeps { 50 } else { 300 }));
     assert!(sim.is_running(node));
-    assert_eq!(lives.get(), 13);
+    assert_eq!(incarnations.get(), 13);
     // Nothing stands in the way of a round, though it may have to wait until all is read again.
     let flushed = || durable.checkpoints.borrow().len() == PARTITIONS as usize;
     assert!(sim.run_until(|_| flushed(), Duration::from_secs(30)), "rounds take place");
@@ -202,7 +203,7 @@ fn what_a_checkpoint_seals_survives_power_cuts() {
     }
 }
 
-/// Writes one batch to the first segment, in the first life or the next.
+/// Writes one batch to the first segment, in the first incarnation or the next.
 async fn first_flush(shard: Shard, durable: Rc<Durable>, done: Rc<Cell<bool>>) {
     let bench = Bench::start(shard, durable, LogOptions::default()).await;
     let partition = bench.open(0, small_segments()).await;
@@ -216,7 +217,7 @@ async fn first_flush(shard: Shard, durable: Rc<Durable>, done: Rc<Cell<bool>>) {
 
 #[test]
 fn a_directory_that_a_killed_process_made_is_there_after_a_power_cut() {
-    let mut lives = 1;
+    let mut incarnations = 1;
     for seed in 0..200 {
         let sim = Simulation::new(seed, SimOptions::default());
         let (durable, done): (Rc<Durable>, Rc<Cell<bool>>) = Default::default();
@@ -227,7 +228,7 @@ fn a_directory_that_a_killed_process_made_is_there_after_a_power_cut() {
         sim.crash_at_disk_operation(node, operation, CrashKind::Kill);
         sim.run_until(|w| !w.is_running(node) || done.get(), Duration::from_secs(3));
         if !sim.is_running(node) {
-            lives += 1;
+            incarnations += 1;
             sim.restart(node);
             sim.run_until(|_| done.get(), Duration::from_secs(3));
         }
@@ -235,7 +236,7 @@ fn a_directory_that_a_killed_process_made_is_there_after_a_power_cut() {
         sim.crash(node, CrashKind::PowerCut);
         check_sealed(&sim, node, &durable);
     }
-    assert!(lives > 50, "{lives} were killed before they had flushed");
+    assert!(incarnations > 50, "{incarnations} were killed before they had flushed");
 }
 
 #[test]

@@ -10,21 +10,22 @@ const BATCH_BYTES: usize = 100_000;
 /// Their index has one full block, and the batches after it have 13 MB.
 const BATCHES: i64 = 300;
 
-type Life = Box<dyn FnOnce(Bench, Partition) -> Local<'static, ()>>;
+type Incarnation = Box<dyn FnOnce(Bench, Partition) -> Local<'static, ()>>;
 
 /// A node with one partition, whose active segment has [`BATCHES`] batches of one record.
 struct Node {
     sim: Simulation,
     id: NodeId,
-    life: Rc<RefCell<Option<Life>>>,
+    incarnation: Rc<RefCell<Option<Incarnation>>>,
     is_done: Rc<Cell<bool>>,
 }
 
 impl Node {
     fn filled() -> Node {
         let (sim, durable) = (Simulation::new(3, SimOptions::default()), Rc::<Durable>::default());
-        let (life, is_done) = (Rc::<RefCell<Option<Life>>>::default(), Rc::new(Cell::new(false)));
-        let (next, done) = (life.clone(), is_done.clone());
+        let (incarnation, is_done) =
+            (Rc::<RefCell<Option<Incarnation>>>::default(), Rc::new(Cell::new(false)));
+        let (next, done) = (incarnation.clone(), is_done.clone());
         let id = sim.add_node("broker", 1, move |shard| {
             let (durable, next, done) = (durable.clone(), next.clone(), done.clone());
             async move {
@@ -36,17 +37,18 @@ impl Node {
                 std::future::pending::<()>().await;
             }
         });
-        let node = Node { sim, id, life, is_done };
+        let node = Node { sim, id, incarnation, is_done };
         node.run(async |bench, partition| append(&bench, &partition, BATCHES).await);
         node
     }
 
-    /// Runs the node until `life` ends, and kills it. Returns the bytes that it has read.
-    fn run(&self, life: impl AsyncFnOnce(Bench, Partition) + 'static) -> u64 {
+    /// Runs the node until `incarnation` ends, and kills it. Returns the bytes that it has read.
+    fn run(&self, incarnation: impl AsyncFnOnce(Bench, Partition) + 'static) -> u64 {
         let before = self.sim.disk(self.id).read_bytes();
-        let life: Life =
-            Box::new(|bench, partition| Box::pin(async move { life(bench, partition).await }));
-        self.life.replace(Some(life));
+        let incarnation: Incarnation = Box::new(|bench, partition| {
+            Box::pin(async move { incarnation(bench, partition).await })
+        });
+        self.incarnation.replace(Some(incarnation));
         if !self.sim.is_running(self.id) {
             self.sim.restart(self.id);
         }

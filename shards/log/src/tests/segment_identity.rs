@@ -18,13 +18,13 @@ const ACTIVE: i64 = 150;
 const LAST_CLOSED: u64 = 24 * 1_561;
 const LAST_ACTIVE: u64 = 22 * 1_561;
 
-type Life = Box<dyn FnOnce(Bench) -> Local<'static, ()>>;
+type Incarnation = Box<dyn FnOnce(Bench) -> Local<'static, ()>>;
 
 /// A node whose partitions differ in nothing but what their records say.
 struct Twins {
     sim: Simulation,
     node: NodeId,
-    next: Rc<RefCell<Option<Life>>>,
+    next: Rc<RefCell<Option<Incarnation>>>,
     ended: Rc<Cell<bool>>,
 }
 
@@ -43,29 +43,35 @@ impl Twins {
         })
     }
 
-    fn begun<F: Future<Output = ()> + 'static>(life: impl FnOnce(Bench) -> F + 'static) -> Twins {
+    fn begun<F: Future<Output = ()> + 'static>(
+        incarnation: impl FnOnce(Bench) -> F + 'static,
+    ) -> Twins {
         let sim = Simulation::new(78, SimOptions::default());
-        let (next, ended) = (Rc::<RefCell<Option<Life>>>::default(), Rc::new(Cell::new(false)));
-        let (durable, lives, over): (Rc<Durable>, _, _) =
+        let (next, ended) =
+            (Rc::<RefCell<Option<Incarnation>>>::default(), Rc::new(Cell::new(false)));
+        let (durable, incarnations, over): (Rc<Durable>, _, _) =
             (Rc::default(), Rc::clone(&next), Rc::clone(&ended));
         let node = sim.add_node("broker", 1, move |shard| {
             let (durable, over) = (Rc::clone(&durable), Rc::clone(&over));
-            let life = lives.borrow_mut().take();
+            let incarnation = incarnations.borrow_mut().take();
             async move {
-                let Some(life) = life else { return };
+                let Some(incarnation) = incarnation else { return };
                 let options = LogOptions { cache_bytes: 0, ..LogOptions::default() };
-                life(Bench::start(shard, durable, options).await).await;
+                incarnation(Bench::start(shard, durable, options).await).await;
                 over.set(true);
             }
         });
         let twins = Twins { sim, node, next, ended };
-        twins.live(life);
+        twins.live(incarnation);
         twins
     }
 
-    /// Another life of the node, from a power cut to the end of `life`.
-    fn live<F: Future<Output = ()> + 'static>(&self, life: impl FnOnce(Bench) -> F + 'static) {
-        *self.next.borrow_mut() = Some(Box::new(move |bench| Box::pin(life(bench))));
+    /// Another incarnation of the node, from a power cut to the end of `incarnation`.
+    fn live<F: Future<Output = ()> + 'static>(
+        &self,
+        incarnation: impl FnOnce(Bench) -> F + 'static,
+    ) {
+        *self.next.borrow_mut() = Some(Box::new(move |bench| Box::pin(incarnation(bench))));
         self.ended.set(false);
         self.sim.crash(self.node, CrashKind::PowerCut);
         self.sim.restart(self.node);

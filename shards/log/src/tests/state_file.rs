@@ -33,36 +33,37 @@ async fn round(bench: &Bench, partition: &Partition, batches: u64) -> Option<Sta
     last_checkpoint(bench, 0).state_file
 }
 
-/// Runs `main` in one life after another, killed or with the power cut between them.
-fn lives<F>(count: usize, main: impl Fn(Bench, usize) -> F + 'static)
+/// Runs `main` in one incarnation after another, killed or with the power cut between them.
+fn run_incarnations<F>(count: usize, main: impl Fn(Bench, usize) -> F + 'static)
 where
     F: std::future::Future<Output = ()> + 'static,
 {
     let sim = Simulation::new(3, SimOptions::default());
-    let (durable, life, done): (Rc<Durable>, Rc<Cell<usize>>, Rc<Cell<usize>>) = Default::default();
+    let (durable, incarnation, done): (Rc<Durable>, Rc<Cell<usize>>, Rc<Cell<usize>>) =
+        Default::default();
     let main = Rc::new(main);
-    let (told, now) = (Rc::clone(&done), Rc::clone(&life));
+    let (told, now) = (Rc::clone(&done), Rc::clone(&incarnation));
     let node = sim.add_node("broker", 1, move |shard| {
         let (durable, done, main) = (Rc::clone(&durable), Rc::clone(&told), Rc::clone(&main));
-        let life = now.get();
+        let incarnation = now.get();
         async move {
-            main(Bench::start(shard, durable, LogOptions::default()).await, life).await;
-            done.set(life + 1);
+            main(Bench::start(shard, durable, LogOptions::default()).await, incarnation).await;
+            done.set(incarnation + 1);
         }
     });
     for next in 1..=count {
         assert!(sim.run_until(|_| done.get() == next, Duration::from_secs(60)), "life {next}");
         sim.crash(node, [CrashKind::Kill, CrashKind::PowerCut][next % 2]);
-        life.set(next);
+        incarnation.set(next);
         sim.restart(node);
     }
 }
 
 #[test]
 fn a_round_writes_what_has_changed_and_leaves_an_outdated_file() {
-    lives(2, |bench, life| async move {
+    run_incarnations(2, |bench, incarnation| async move {
         let partition = bench.open(0, small_segments()).await;
-        if life == 1 {
+        if incarnation == 1 {
             // The entries that were replayed are in the state already: `open` has checked it.
             assert_eq!(state_files(&bench, 0).await.len(), 1);
             return;
@@ -90,9 +91,9 @@ fn a_round_writes_what_has_changed_and_leaves_an_outdated_file() {
 
 #[test]
 fn a_state_that_is_short_again_needs_no_file() {
-    lives(2, |bench, life| async move {
+    run_incarnations(2, |bench, incarnation| async move {
         let partition = bench.open(0, small_segments()).await;
-        if life == 1 {
+        if incarnation == 1 {
             return;
         }
         round(&bench, &partition, 75).await.expect("it does not fit");
@@ -110,7 +111,7 @@ fn a_state_that_is_short_again_needs_no_file() {
 /// A partition that was led by many, each for a batch.
 #[test]
 fn a_long_history_of_epochs_is_kept() {
-    lives(3, |bench, life| async move {
+    run_incarnations(3, |bench, incarnation| async move {
         let partition = bench.open(0, small_segments()).await;
         for _ in 0..100 {
             partition.election();
@@ -118,16 +119,16 @@ fn a_long_history_of_epochs_is_kept() {
         }
         let file = round(&bench, &partition, 0).await.expect("a file");
         assert_eq!(file.last_epoch, partition.log.last_epoch().expect("there are batches"));
-        assert_eq!(partition.log.epochs().len(), 100 * (life + 1));
+        assert_eq!(partition.log.epochs().len(), 100 * (incarnation + 1));
         partition.check_from(Offset(0), 9_000).await.expect("each batch has its epoch");
     });
 }
 
 #[test]
 fn files_that_no_checkpoint_names_are_removed() {
-    lives(2, |bench, life| async move {
+    run_incarnations(2, |bench, incarnation| async move {
         let partition = bench.open(0, small_segments()).await;
-        if life == 0 {
+        if incarnation == 0 {
             round(&bench, &partition, 75).await.expect("it does not fit");
             let dir = bench.context.files.dir(&identity(0)).await.expect("a folder");
             dir.replace("00000000000000000007.state", b"of a crash").await.expect("written");
@@ -176,8 +177,8 @@ fn a_crash_between_two_files_finds_one_of_them() {
 /// Its producers are not known yet: a checkpoint would forget them.
 #[test]
 fn no_round_visits_a_partition_before_its_group_runs() {
-    lives(2, |bench, life| async move {
-        if life == 0 {
+    run_incarnations(2, |bench, incarnation| async move {
+        if incarnation == 0 {
             let partition = bench.open(0, small_segments()).await;
             round(&bench, &partition, 75).await.expect("it does not fit");
             let dir = bench.context.files.dir(&identity(0)).await.expect("a folder");
@@ -198,14 +199,15 @@ fn no_round_visits_a_partition_before_its_group_runs() {
 /// Fills a partition, changes its files, and gives what an opening says of the partition.
 fn opened_after(tamper: impl FnOnce(&Simulation, NodeId)) -> Option<String> {
     let sim = Simulation::new(9, SimOptions::default());
-    let (durable, life): (Rc<Durable>, Rc<Cell<u32>>) = Default::default();
+    let (durable, incarnation): (Rc<Durable>, Rc<Cell<u32>>) = Default::default();
     let outcome: Rc<RefCell<Option<Option<String>>>> = Rc::default();
-    let (told, now) = (Rc::clone(&outcome), Rc::clone(&life));
+    let (told, now) = (Rc::clone(&outcome), Rc::clone(&incarnation));
     let node = sim.add_node("broker", 1, move |shard| {
-        let (durable, outcome, life) = (Rc::clone(&durable), Rc::clone(&told), Rc::clone(&now));
+        let (durable, outcome, incarnation) =
+            (Rc::clone(&durable), Rc::clone(&told), Rc::clone(&now));
         async move {
             let bench = Bench::start(shard, durable, LogOptions::default()).await;
-            if life.get() == 0 {
+            if incarnation.get() == 0 {
                 let own = bench.open(0, small_segments()).await;
                 let other = bench.open(1, small_segments()).await;
                 for partition in [&own, &other] {
@@ -216,14 +218,14 @@ fn opened_after(tamper: impl FnOnce(&Simulation, NodeId)) -> Option<String> {
                 let opened = bench.try_open(0, small_segments()).await;
                 *outcome.borrow_mut() = Some(opened.err().map(|error| error.to_string()));
             }
-            life.set(life.get() + 1);
+            incarnation.set(incarnation.get() + 1);
         }
     });
-    assert!(sim.run_until(|_| life.get() == 1, Duration::from_secs(10)));
+    assert!(sim.run_until(|_| incarnation.get() == 1, Duration::from_secs(10)));
     sim.crash(node, CrashKind::PowerCut);
     tamper(&sim, node);
     sim.restart(node);
-    assert!(sim.run_until(|_| life.get() == 2, Duration::from_secs(10)));
+    assert!(sim.run_until(|_| incarnation.get() == 2, Duration::from_secs(10)));
     let outcome = outcome.borrow_mut().take();
     outcome.expect("it was opened")
 }
@@ -269,9 +271,9 @@ fn a_state_file_that_is_not_what_was_written_is_refused() {
 #[test]
 fn the_epochs_begin_at_the_log_start_after_a_restart() {
     for (log_start, epoch, is_flushed) in [(3, 7, true), (6, 8, false)] {
-        lives(2, move |bench, life| async move {
+        run_incarnations(2, move |bench, incarnation| async move {
             let (partition, start) = (bench.open(0, small_segments()).await, Offset(log_start));
-            if life == 1 {
+            if incarnation == 1 {
                 return assert_eq!(partition.log.epochs()[0], EpochStart { epoch, start });
             }
             for _ in 0..2 {

@@ -297,7 +297,7 @@ fn a_group_that_cannot_be_made_room_for_is_asked_for_again() {
 }
 
 #[test]
-fn a_member_goes_through_its_life_in_every_version() {
+fn a_member_goes_through_its_lifecycle_in_every_version() {
     sim(|shard| async move {
         for version in 0..=9 {
             let node = Node::started(shard.clone()).await;

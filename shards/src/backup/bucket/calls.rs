@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// For the requests that an upload has begun when its time is over.
 const LAST_REQUESTS: Duration = Duration::from_secs(900);
 /// How often a caller looks whether the node is still there.
-const LIFE_CHECK: Duration = Duration::from_millis(200);
+const LIVENESS_CHECK: Duration = Duration::from_millis(200);
 /// A response has room for this many states, and for the partitions that are behind then.
 const STATES_MAX: usize = 100_000;
 /// Of the partitions that are behind, only the first ones have a reason.
@@ -121,7 +121,7 @@ async fn ask<Q, R>(
         rpc.send(broker.nodes().network()?, node, Place::Shard(META_SHARD), request, timeout);
     let gone = async {
         while broker.nodes().is_alive(node) {
-            broker.shard().sleep(LIFE_CHECK).await;
+            broker.shard().sleep(LIVENESS_CHECK).await;
         }
     };
     match rt::either(call, gone).await {

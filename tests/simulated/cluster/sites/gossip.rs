@@ -56,10 +56,10 @@ impl Pool {
 
 async fn talk(shard: Shard, node: i32, timings: Timings, seen: Rc<Seen>) {
     let socket = shard.datagrams(([0; 4], 7946).into()).unwrap();
-    let (uuid, life) = (Uuid::from_u128(node as u128), shard.wall_ms() as u64);
+    let (uuid, generation) = (Uuid::from_u128(node as u128), shard.wall_ms() as u64);
     let Timings { probe_wait, probe_period, response_wait, .. } = timings;
     let options = Options {
-        own: Member::new(wal::NodeId(node), uuid, life, format!("node{node}"), [7946, 9093]),
+        own: Member::new(wal::NodeId(node), uuid, generation, format!("node{node}"), [7946, 9093]),
         cluster_name: "test".to_owned(),
         key: None,
         join: (1..=3).map(|node| (format!("node{node}"), 7946)).collect(),

@@ -64,7 +64,7 @@ fn cut_power_after(sim: &Simulation, node: NodeId, model: &RefCell<Model>, promi
 }
 
 /// Runs a log with one seed. `Err` contains the violation that the model has found.
-fn life(seed: u64, mutation: Option<Mutation>) -> Result<[u64; 6], String> {
+fn run_seed(seed: u64, mutation: Option<Mutation>) -> Result<[u64; 6], String> {
     let sim = Simulation::new(seed, SimOptions::default());
     if let Some(mutation) = mutation {
         sim.mutate(mutation);
@@ -156,7 +156,7 @@ fn seeds() -> u64 {
 #[test]
 fn nothing_acknowledged_is_lost_and_nothing_is_invented() {
     let counts = rt::sim::for_seeds("-p chronik-wal --test wal power_cut::", seeds(), |seed| {
-        life(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+        run_seed(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
     });
     let [recoveries, recycled, relocated, poisoned, followed] =
         std::array::from_fn(|which| counts.iter().map(|counts| counts[which]).sum::<u64>());
@@ -174,7 +174,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_invented() {
 #[test]
 fn a_seed_always_gives_the_same_run() {
     for seed in 0..3 {
-        assert_eq!(life(seed, None), life(seed, None), "seed {seed}");
+        assert_eq!(run_seed(seed, None), run_seed(seed, None), "seed {seed}");
     }
 }
 
@@ -186,7 +186,7 @@ const OTHER: &str = ": expected ";
 
 /// Uses only seeds that must pass without the fault.
 fn is_revealed(mutation: Mutation, signs: &[&str]) {
-    rt::sim::assert_revealed(mutation, 40, signs, |seed| life(seed, Some(mutation)).map(drop));
+    rt::sim::assert_revealed(mutation, 40, signs, |seed| run_seed(seed, Some(mutation)).map(drop));
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub struct Job {
     pub faulty: Cell<bool>,
     /// Whether the node waits for each record, so that most frames contain only one.
     pub waits_for_each: bool,
-    /// The file for payloads, in this life of the process.
+    /// The file for payloads, in this incarnation of the process.
     pub staging: RefCell<Option<Rc<Staging>>>,
 }
 

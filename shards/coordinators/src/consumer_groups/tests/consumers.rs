@@ -20,7 +20,7 @@ const MEMBERS: usize = 4;
 
 #[derive(Clone, Default)]
 struct Client {
-    life: u32,
+    incarnation: u32,
     epoch: i32,
     owned: Partitions,
 }
@@ -50,7 +50,7 @@ impl Harness {
     fn beat(&mut self, number: usize, client: &Client) -> Client {
         let request = ConsumerHeartbeat {
             group: "g".to_owned(),
-            member_id: format!("{number}-{}", client.life),
+            member_id: format!("{number}-{}", client.incarnation),
             epoch: client.epoch,
             instance_id: (number == 0).then(|| "static".to_owned()),
             rebalance_timeout_ms: Some(300_000),
@@ -64,7 +64,7 @@ impl Harness {
                 Client { epoch: response.epoch, owned: response.assignment.unwrap(), ..*client }
             }
             left => Client {
-                life: client.life + u32::from(left.is_ok() && number == 0),
+                incarnation: client.incarnation + u32::from(left.is_ok() && number == 0),
                 ..Client::default()
             },
         }

@@ -33,15 +33,15 @@ impl Topics {
 
     pub(super) fn create(&self, name: &str) {
         let mut topics = self.0.borrow_mut();
-        let (life, deleted) = topics.entry(name.to_owned()).or_default();
-        (*life, *deleted) = (*life + 1, false);
+        let (incarnation, deleted) = topics.entry(name.to_owned()).or_default();
+        (*incarnation, *deleted) = (*incarnation + 1, false);
     }
 
     pub(super) fn ids(&self) -> Rc<TopicIds> {
         let topics = self.clone();
         Rc::new(move |name| {
-            let (life, deleted) = topics.0.borrow().get(name).copied().unwrap_or_default();
-            (!deleted).then(|| Uuid::from_u128(life + 1))
+            let (incarnation, deleted) = topics.0.borrow().get(name).copied().unwrap_or_default();
+            (!deleted).then(|| Uuid::from_u128(incarnation + 1))
         })
     }
 }
@@ -71,7 +71,11 @@ impl Catalog for Topics {
     }
 
     fn version(&self) -> u64 {
-        self.0.borrow().values().map(|(life, deleted)| 2 * *life as u64 + u64::from(*deleted)).sum()
+        self.0
+            .borrow()
+            .values()
+            .map(|(incarnation, deleted)| 2 * *incarnation as u64 + u64::from(*deleted))
+            .sum()
     }
 
     fn setting(&self, _: &str, _: &str) -> Option<i32> {
