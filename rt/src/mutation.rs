@@ -59,7 +59,7 @@ mutations! {
     /// A tombstone gets its delete horizon before a remote segment has it.
     TombstoneBeforeBackup,
     /// Local retention deletes records that no remote segment has.
-    LocalStartAhead,
+    LocalLogStartAhead,
     /// A collection overlooks the objects that a restore has brought back into use.
     CollectAdopted,
     /// A block from the bucket is served without its check.

@@ -512,7 +512,7 @@ fn tiering_and_restore() -> [(&'static str, &'static str, Vec<u8>); 5] {
     let finish = Command::Restore { step: RestoreStep::Finish(7) };
     [
         ("checkpoint", "tiered", tiered.encode(&IDENTITY)),
-        ("control", "local-start", Control::LocalStart(42).encode()),
+        ("control", "local-start", Control::LocalLogStart(42).encode()),
         ("command", "restore", begin.encode(1).to_vec()),
         ("command", "restored", finish.encode(1).to_vec()),
         ("snapshot", "restore", state.snapshot().to_vec()),

@@ -24,7 +24,7 @@ impl PartitionLog {
     }
 
     /// The records below an offset are read from the bucket from now on.
-    pub fn set_local_start(&self, offset: Offset) {
+    pub fn set_local_log_start(&self, offset: Offset) {
         let before = self.remote_start().unwrap_or(self.log_start());
         if self.inner.state.borrow_mut().drop_below(offset) {
             self.inner.state.borrow_mut().remote_start = Some(before);

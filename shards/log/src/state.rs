@@ -134,7 +134,7 @@ pub(super) enum Slices {
 /// ```
 /// `log_start <= next_offset` holds too, except while a start commits entries again.
 pub(super) struct LogState {
-    /// The first offset in this log: the partition's local start.
+    /// The first offset in this log: the partition's local log start.
     pub log_start: Offset,
     /// The partition's log start, if only the bucket has its first records.
     pub remote_start: Option<Offset>,

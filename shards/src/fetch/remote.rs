@@ -10,7 +10,7 @@ use net::ErrorCode;
 use super::{end_at_lost_marker, FetchedPartition, Item};
 use crate::partition::{Partition, Remote};
 
-/// For an offset below the local start. `found` has all but the records.
+/// For an offset below the local log start. `found` has all but the records.
 pub(super) fn read(
     partition: &Partition,
     item: &Item,

@@ -264,8 +264,8 @@ impl Partition {
         };
         let proposed = self.groups.propose(self.identity.owner.group, proposal);
         let (index, term) = proposed.map_err(append_error)?;
-        if let super::control::Control::LocalStart(offset) = control {
-            let pending = &mut self.pending_deletions.local_start;
+        if let super::control::Control::LocalLogStart(offset) = control {
+            let pending = &mut self.pending_deletions.local_log_start;
             *pending = (term, offset).max(*pending);
         }
         Ok(index)

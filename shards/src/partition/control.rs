@@ -5,8 +5,8 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 1 | kind: 1 = log start, 2 = expiry of producers, 3 = local start (from format level 4 on), 4 = validated batches (from level 13 on) |
-//! | 8 | log start or local start: the new offset; validated batches: their first offset, or -1 |
+//! | 1 | kind: 1 = log start, 2 = expiry of producers, 3 = local log start (from format level 4 on), 4 = validated batches (from level 13 on) |
+//! | 8 | log start or local log start: the new offset; validated batches: their first offset, or -1 |
 //!
 //! or, for an expiry:
 //!
@@ -22,7 +22,7 @@ use super::producers::Expiry;
 
 const LOG_START: u8 = 1;
 const EXPIRY: u8 = 2;
-const LOCAL_START: u8 = 3;
+const LOCAL_LOG_START: u8 = 3;
 const VALIDATED_FROM: u8 = 4;
 /// The longest payload of a control entry.
 const CONTROL_MAX_BYTES: usize = 17;
@@ -38,7 +38,7 @@ pub enum Control {
     /// Idempotent producers that have sent nothing for a long time are forgotten.
     Expiry(Expiry),
     /// Records below this offset are only in the bucket.
-    LocalStart(i64),
+    LocalLogStart(i64),
     /// From this offset on, each batch's header has the largest timestamp of its records. None withdraws that.
     ValidatedFrom(Option<i64>),
 }
@@ -57,7 +57,7 @@ impl Control {
         match self {
             Control::LogStart(_) => LOG_START,
             Control::Expiry(_) => EXPIRY,
-            Control::LocalStart(_) => LOCAL_START,
+            Control::LocalLogStart(_) => LOCAL_LOG_START,
             Control::ValidatedFrom(_) => VALIDATED_FROM,
         }
     }
@@ -65,7 +65,7 @@ impl Control {
     pub fn encode(self) -> Vec<u8> {
         let mut bytes = vec![self.kind()];
         match self {
-            Control::LogStart(offset) | Control::LocalStart(offset) => {
+            Control::LogStart(offset) | Control::LocalLogStart(offset) => {
                 bytes.extend_from_slice(&offset.to_be_bytes())
             }
             Control::ValidatedFrom(offset) => {
@@ -87,7 +87,7 @@ impl Control {
         let first = i64::from_be_bytes(*first);
         match (kind, rest) {
             (LOG_START, []) => Ok(Control::LogStart(first)),
-            (LOCAL_START, []) => Ok(Control::LocalStart(first)),
+            (LOCAL_LOG_START, []) => Ok(Control::LocalLogStart(first)),
             (VALIDATED_FROM, []) if first >= -1 => {
                 Ok(Control::ValidatedFrom((first >= 0).then_some(first)))
             }
@@ -113,10 +113,10 @@ mod tests {
     }
 
     #[test]
-    fn local_start_is_pinned_byte_by_byte() {
-        let bytes = Control::LocalStart(0x0102_0304).encode();
+    fn local_log_start_is_pinned_byte_by_byte() {
+        let bytes = Control::LocalLogStart(0x0102_0304).encode();
         assert_eq!(bytes, [3, 0, 0, 0, 0, 1, 2, 3, 4]);
-        assert_eq!(Control::decode(&bytes), Ok(Control::LocalStart(0x0102_0304)));
+        assert_eq!(Control::decode(&bytes), Ok(Control::LocalLogStart(0x0102_0304)));
         assert!(Control::decode(&[3; 8]).is_err() && Control::decode(&[3; 10]).is_err());
     }
 

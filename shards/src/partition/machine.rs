@@ -108,7 +108,7 @@ impl Machine for Partition {
         for start in starts {
             match start {
                 Start::Log(offset) => self.log.set_log_start(Offset(offset)),
-                Start::Local(offset) => self.log.set_local_start(Offset(offset)),
+                Start::Local(offset) => self.log.set_local_log_start(Offset(offset)),
             }
             self.forget_aborted();
         }
@@ -160,7 +160,7 @@ impl Partition {
             EntryKind::Data => self.account_for_batch(entry).map(|()| None),
             EntryKind::Control(_) => match Control::decode(prefix(&entry.payload)) {
                 Ok(Control::LogStart(offset)) => Ok(Some(Start::Log(offset))),
-                Ok(Control::LocalStart(offset)) => Ok(Some(Start::Local(offset))),
+                Ok(Control::LocalLogStart(offset)) => Ok(Some(Start::Local(offset))),
                 // The expiry is applied in order, between the batches before and after it.
                 Ok(Control::Expiry(expiry)) => {
                     self.producers.expired(entry.index, expiry);

@@ -9,7 +9,7 @@
 //! an argument, waiting is a [`rt::local::oneshot`] that the handler awaits.
 //!
 //! ```text
-//! log_start <= local_start <= high_watermark <= next_offset        (offsets)
+//! log_start <= local_log_start <= high_watermark <= next_offset        (offsets)
 //! committed_index <= last proposed index                           (Raft indexes)
 //! ```
 

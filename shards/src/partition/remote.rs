@@ -11,7 +11,7 @@ use wal::Term;
 use super::control::Control;
 use super::{AppendError, Appended, Partition};
 
-/// The records of a partition below its local start.
+/// The records of a partition below its local log start.
 #[derive(Clone)]
 pub(crate) struct Remote {
     pub key: PartitionKey,
@@ -23,8 +23,8 @@ pub(crate) struct Remote {
 /// give up records because the other has them.
 #[derive(Default)]
 pub(crate) struct PendingDeletions {
-    /// The highest local start that was proposed in a term.
-    pub local_start: (Term, i64),
+    /// The highest local log start that was proposed in a term.
+    pub local_log_start: (Term, i64),
     /// This restore point may have fewer remote segments than the one before it.
     pub point: u64,
     /// The term of this replica's last upload. `point` does not cover the leaders since then.
@@ -49,12 +49,12 @@ impl Partition {
     }
 
     /// The first offset that this replica has on its disk.
-    pub fn local_start(&self) -> i64 {
+    pub fn local_log_start(&self) -> i64 {
         self.log.log_start().0
     }
 
     pub(crate) fn remote(&self) -> Option<Remote> {
-        let offsets = self.log.remote_start()?.0..self.local_start();
+        let offsets = self.log.remote_start()?.0..self.local_log_start();
         Some(Remote { key: self.key(), offsets, reader: self.reader.clone() })
     }
 
@@ -72,7 +72,7 @@ impl Partition {
     pub(super) fn follow_tiering(&mut self, was_tiered: bool) {
         self.ends_tiering = self.config.tiering.deletes_remote && (was_tiered || self.ends_tiering);
         if was_tiered && self.ends_tiering && self.remote().is_some() {
-            let _ = self.propose_control(Control::LogStart(self.local_start()));
+            let _ = self.propose_control(Control::LogStart(self.local_log_start()));
         }
     }
 
@@ -84,12 +84,12 @@ impl Partition {
     /// Whether the bucket has records that this log has not. That happens when a partition goes on after a loss.
     /// Only a leader knows it.
     pub(crate) fn diverges_from(&self, state: &PartitionState) -> bool {
-        let is_compared = state.epoch >= 0 && state.end > self.local_start();
+        let is_compared = state.epoch >= 0 && state.end > self.local_log_start();
         let epoch = self.log.epoch_at(Offset(state.end - 1)).filter(|_| is_compared);
         state.end > self.high_watermark() || epoch.is_some_and(|epoch| epoch != state.epoch)
     }
 
-    /// A request for records below the local start has failed. Another replica could do no better.
+    /// A request for records below the local log start has failed. Another replica could do no better.
     pub(crate) fn note_remote_failure(&self, offset: i64, error: &Error) {
         let Some(reader) = &self.reader else { return };
         if error.is_loss() {

@@ -73,7 +73,7 @@ impl Partition {
 
     /// Frees the memory of aborted transactions whose records are gone.
     pub(crate) fn forget_aborted(&mut self) {
-        self.producers.forget_aborted(self.local_start().max(self.log.compacted().clean.0));
+        self.producers.forget_aborted(self.local_log_start().max(self.log.compacted().clean.0));
         self.count_producers();
     }
 

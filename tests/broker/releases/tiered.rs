@@ -38,7 +38,7 @@ fn several_data_directories_and_a_bucket_open_whole_and_go_on() {
         let setup = Setup::of(&release);
         let mut broker = open(Box::new(|_| {}), &setup, &name);
         let nodes = Nodes::of_broker(&broker);
-        assert!(TIERED.iter().all(|topic| local_start(&nodes, topic) > 0));
+        assert!(TIERED.iter().all(|topic| local_log_start(&nodes, topic) > 0));
         let before = without_epoch_ends(&recorded(&release, &name));
         let found = without_epoch_ends(&contents::all(&setup, &nodes));
         contents::assert_same(&before, &found, &format!("{release}/{name}"));
@@ -194,10 +194,10 @@ fn begin_move(broker: &Broker) {
 fn move_to_bucket(nodes: &Nodes, topic: &str) {
     let end = contents::offset_at(nodes, topic, 0, -1);
     workload::roll_segments(nodes, topic);
-    eventually("the records leave the disk", || local_start(nodes, topic) >= end);
+    eventually("the records leave the disk", || local_log_start(nodes, topic) >= end);
 }
 
-fn local_start(nodes: &Nodes, topic: &str) -> i64 {
+fn local_log_start(nodes: &Nodes, topic: &str) -> i64 {
     contents::offset_at(nodes, topic, 0, EARLIEST_LOCAL)
 }
 

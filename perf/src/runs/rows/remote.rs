@@ -45,7 +45,7 @@ pub(crate) fn read(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     );
     turn.loadgen(&address, &flags.split_whitespace().collect::<Vec<_>>())?;
     let end = records as i64 * 9 / 10;
-    wait_until("the records to leave the disk", || Ok(local_start(&address)? >= end))?;
+    wait_until("the records to leave the disk", || Ok(local_log_start(&address)? >= end))?;
     broker.restart(Signal::TERM)?;
     broker.wait_until_ready()?;
     broker.rest(REST_AFTER_START)?;
@@ -126,7 +126,7 @@ fn read_until(
 }
 
 /// The first offset that is on the disk.
-fn local_start(broker: &str) -> Result<i64, PerfError> {
+fn local_log_start(broker: &str) -> Result<i64, PerfError> {
     let response = Connection::open(broker)?.call(&requests::list_offsets(TOPIC, &[0], -4), 8)?;
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(partition.ok_or(PerfError::Malformed("ListOffsets"))?.offset)

@@ -249,7 +249,7 @@ impl Mirrored {
 
     async fn begin_check(&self) -> Result<Check, Trouble> {
         let (start, mut end) =
-            (self.partition.borrow().local_start(), self.partition.borrow().log_end());
+            (self.partition.borrow().local_log_start(), self.partition.borrow().log_end());
         if self.is_adopting() && self.partition.borrow().producers().first_open_offset().is_some() {
             return Err(Trouble::Fatal(
                 "it has an open transaction here: end it, and repeat --adopt".to_owned(),

@@ -117,7 +117,7 @@ impl Model {
         match self.dice.below(24) {
             0..=1 => drop(log.compact(&EAGER, &NO_LIMITS, &Transactions::default).await.unwrap()),
             2 => log.set_log_start(offset),
-            3 => log.set_local_start(offset),
+            3 => log.set_local_log_start(offset),
             4 => self.re_replicate().await,
             5 => self.recreate().await,
             6..=8 => {

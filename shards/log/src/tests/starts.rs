@@ -24,20 +24,20 @@ fn both_starts_only_rise_and_moves_can_be_applied_again() {
         let bench = Bench::start(shard, Rc::default(), LogOptions::default()).await;
         let partition = filled(&bench).await;
         let log_start: fn(&PartitionLog, Offset) = PartitionLog::set_log_start;
-        let local_start: fn(&PartitionLog, Offset) = PartitionLog::set_local_start;
+        let local_log_start: fn(&PartitionLog, Offset) = PartitionLog::set_local_log_start;
         let moves = [
-            (local_start, 0, (None, 0)),
+            (local_log_start, 0, (None, 0)),
             (log_start, 4, (None, 4)),
-            (local_start, 4, (None, 4)),
-            (local_start, 20, (Some(4), 20)),
-            (local_start, 30, (Some(4), 30)),
-            (local_start, 24, (Some(4), 30)),
+            (local_log_start, 4, (None, 4)),
+            (local_log_start, 20, (Some(4), 20)),
+            (local_log_start, 30, (Some(4), 30)),
+            (local_log_start, 24, (Some(4), 30)),
             (log_start, 10, (Some(10), 30)),
             (log_start, 6, (Some(10), 30)),
             (log_start, 30, (None, 30)),
-            (local_start, 40, (Some(30), 40)),
+            (local_log_start, 40, (Some(30), 40)),
             (log_start, 50, (None, 50)),
-            (local_start, 1000, (Some(50), 100)),
+            (local_log_start, 1000, (Some(50), 100)),
             (log_start, 1000, (None, 100)),
         ];
         for (nth, (apply, offset, expected)) in moves.into_iter().enumerate() {
@@ -59,7 +59,7 @@ fn both_starts_survive_a_restart_and_the_files_below_the_local_one_go() {
         let partition = filled(&bench).await;
         let segments = partition.log.segments();
         partition.log.set_log_start(Offset(4));
-        partition.log.set_local_start(Offset(80));
+        partition.log.set_local_log_start(Offset(80));
         bench.flusher.round().await.expect("a round");
         assert!(partition.log.segments() < segments, "it had {segments}");
 

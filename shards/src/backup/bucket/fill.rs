@@ -408,7 +408,7 @@ impl Fill<'_> {
         self.check(target, import.forget_producers().await)?;
         let controls = [
             (start > 0, Control::LogStart(start)),
-            (start < target.first, Control::LocalStart(target.first)),
+            (start < target.first, Control::LocalLogStart(target.first)),
         ];
         for (_, control) in controls.into_iter().filter(|(is_needed, _)| *is_needed) {
             self.check(target, import.control(control).await)?;

@@ -176,7 +176,7 @@ impl Upload<'_> {
             && !shard.is_mutated(Mutation::TombstoneBeforeBackup)
     }
 
-    /// Makes the local start the end of all that the bucket has of a partition.
+    /// Makes the local log start the end of all that the bucket has of a partition.
     pub(crate) async fn keep_below(&self, job: &mut Job, local: i64) -> Result<(), Failure> {
         let mut manifest = self.manifest(job, true).await?;
         manifest.segments.retain(|entry| entry.base < local);

@@ -1,6 +1,6 @@
 //! Retention of partitions that have records only in the bucket, or are to have. On the leader's shard.
 //!
-//! The local start moves by the local retention, and never beyond the remote segments of the last two points, which are read back first.
+//! The local log start moves by the local retention, and never beyond the remote segments of the last two points, which are read back first.
 
 use std::time::Duration;
 
@@ -43,16 +43,16 @@ pub(crate) async fn follow(broker: Broker) {
     }
 }
 
-/// Moves the local start of a partition. Returns whether another step can move it further.
+/// Moves the local log start of a partition. Returns whether another step can move it further.
 async fn step(broker: &Broker, bucket: &Bucket, partition: &PartitionRef) -> Result<bool, Error> {
-    let advance = |start| move_start(partition, "local", Control::LocalStart, start);
-    let wanted = local_start(broker, bucket, partition).await;
-    let (state, from) = (partition.borrow().in_bucket(), partition.borrow().local_start());
+    let advance = |start| move_start(partition, "local", Control::LocalLogStart, start);
+    let wanted = local_log_start(broker, bucket, partition).await;
+    let (state, from) = (partition.borrow().in_bucket(), partition.borrow().local_log_start());
     let (Ok(Some(Offset(to))), Some(state)) = (&wanted, state) else {
         advance(wanted.map(|_| None));
         return Ok(false);
     };
-    let is_trusted = [Mutation::TierWithoutProof, Mutation::LocalStartAhead]
+    let is_trusted = [Mutation::TierWithoutProof, Mutation::LocalLogStartAhead]
         .map(|it| broker.shard().is_mutated(it));
     let group = partition.borrow().identity().owner.group;
     let (verified, faults) = match is_trusted.contains(&true) {
@@ -62,14 +62,14 @@ async fn step(broker: &Broker, bucket: &Bucket, partition: &PartitionRef) -> Res
     let is_whole = faults.is_empty();
     faults.into_iter().for_each(|fault| bucket.note_fault(broker, group, fault));
     // The settings or the ownership may have changed meanwhile.
-    let wanted = local_start(broker, bucket, partition).await;
+    let wanted = local_log_start(broker, bucket, partition).await;
     advance(wanted.map(|it| it.map(|it| it.min(Offset(verified))).filter(|it| it.0 > from)));
     if verified >= *to || !is_whole {
         return Ok(false);
     }
     let committed = partition.borrow_mut().wait_for_appended();
     let _ = broker.shard().timeout(MANIFEST_TIMEOUT, committed).await;
-    Ok(partition.borrow().local_start() > from)
+    Ok(partition.borrow().local_log_start() > from)
 }
 
 /// The offset up to which the bucket has just returned all these records intact, and what it has lost.
@@ -95,8 +95,8 @@ pub(super) async fn read_back(
     Ok((verified, faults))
 }
 
-/// The local start that a tiered partition should have, if this replica leads it and the catalog is right.
-async fn local_start(
+/// The local log start that a tiered partition should have, if this replica leads it and the catalog is right.
+async fn local_log_start(
     broker: &Broker,
     bucket: &Bucket,
     partition: &PartitionRef,
@@ -136,7 +136,7 @@ async fn local_start(
     if was_compacted && !bucket.is_swept(group, &state) {
         return Ok(None);
     }
-    let limit = if broker.shard().is_mutated(Mutation::LocalStartAhead) {
+    let limit = if broker.shard().is_mutated(Mutation::LocalLogStartAhead) {
         wanted
     } else {
         let confirmed = bucket.confirmed.borrow();

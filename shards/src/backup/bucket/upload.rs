@@ -94,7 +94,7 @@ pub(super) struct Job {
     key: PartitionKey,
     pub note: Note,
     /// At the beginning of the upload.
-    local_start: i64,
+    local_log_start: i64,
     /// `backup.enable`, which holds for the whole upload.
     pub is_backed_up: bool,
     /// It changes only when the objects are under way that make it true.
@@ -281,7 +281,7 @@ impl Upload<'_> {
     async fn align(&self, job: &mut Job) -> Result<(), Failure> {
         let (start, local, diverges) = {
             let it = job.partition.borrow();
-            (it.log_start(), it.local_start(), it.diverges_from(&job.state))
+            (it.log_start(), it.local_log_start(), it.diverges_from(&job.state))
         };
         if diverges && job.is_backed_up && job.state.epoch != FILLER_EPOCH {
             tracing::warn!(
@@ -457,7 +457,7 @@ impl Job {
         Job {
             partition,
             is_backed_up,
-            local_start: log.log_start().0,
+            local_log_start: log.log_start().0,
             group: log.identity().owner.group,
             log,
             key,
@@ -491,9 +491,9 @@ impl Job {
         if self.state.sealed >= old.sealed && self.state.start <= needed_start {
             return;
         }
-        let has_moved = partition.remote().is_some_and(|it| it.offsets.end > self.local_start);
+        let has_moved = partition.remote().is_some_and(|it| it.offsets.end > self.local_log_start);
         let pending = &mut partition.pending_deletions;
-        if has_moved || pending.local_start > (self.note.term, self.local_start) {
+        if has_moved || pending.local_log_start > (self.note.term, self.local_log_start) {
             self.state = *old;
             self.loss.get_or_insert("local retention has overtaken its upload".to_owned());
         } else {

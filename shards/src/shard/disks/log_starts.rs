@@ -21,10 +21,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct LogStarts {
     start: Offset,
-    local_start: Offset,
+    local_log_start: Offset,
 }
 
-crate::wire_struct!(LogStarts { start, local_start });
+crate::wire_struct!(LogStarts { start, local_log_start });
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -55,10 +55,10 @@ async fn advance(broker: &Broker, partition: &PartitionRef) -> Option<()> {
     let network = broker.nodes().network()?;
     let request = (group, leader.term);
     let response = LOG_STARTS.send(network, leader.node, Place::Group(group), &request, TIMEOUT);
-    let LogStarts { start, local_start } = response.await.ok().filter(|_| follows())?;
+    let LogStarts { start, local_log_start } = response.await.ok().filter(|_| follows())?;
     let mut partition = partition.borrow_mut();
-    if local_start > start {
-        partition.log().set_local_start(local_start);
+    if local_log_start > start {
+        partition.log().set_local_log_start(local_log_start);
     }
     partition.log().set_log_start(start);
     partition.forget_aborted();
@@ -71,7 +71,7 @@ pub(crate) fn respond(broker: &Broker, group: GroupId, term: Term) -> Option<Log
     let partition = Some(partition.borrow()).filter(|it| it.is_leader() && it.term() == term)?;
     Some(LogStarts {
         start: Offset(partition.log_start()),
-        local_start: partition.log().log_start(),
+        local_log_start: partition.log().log_start(),
     })
 }
 
@@ -84,7 +84,7 @@ mod tests {
         LOG_STARTS
             .request
             .assert_bytes(&(GroupId(7), Term(3)), "0700000000000000 0300000000000000");
-        let starts = LogStarts { start: Offset(4), local_start: Offset(9) };
+        let starts = LogStarts { start: Offset(4), local_log_start: Offset(9) };
         LOG_STARTS.response.assert_bytes(&starts, "0400000000000000 0900000000000000");
     }
 }

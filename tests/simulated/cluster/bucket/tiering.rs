@@ -158,8 +158,8 @@ fn nothing_leaves_the_disks_during_an_outage() {
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_local_start_ahead() {
-    let mutation = Mutation::LocalStartAhead;
+fn mutation_local_log_start_ahead() {
+    let mutation = Mutation::LocalLogStartAhead;
     assert_revealed(mutation, 8, &["STUCK", "LOST"], |seed| {
         outlast_an_outage(seed, Some(mutation))
     });

@@ -482,7 +482,7 @@ fn a_node_survives_the_removal_of_a_log_that_it_is_compacting() {
     }
 }
 
-/// In this seed, the bucket is unmounted while a slow disk delays the first move of the local start.
+/// In this seed, the bucket is unmounted while a slow disk delays the first move of the local log start.
 #[test]
 fn an_upload_keeps_the_remote_segments_on_which_local_retention_relies() {
     let seed = 3_184_551_216;
