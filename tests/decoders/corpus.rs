@@ -66,7 +66,7 @@ pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     seeds.extend(connections());
     seeds.extend(logins());
     seeds.extend(access());
-    seeds.extend(tiering_and_restore());
+    seeds.extend(tiered_storage_and_restore());
     seeds.extend(objects());
     seeds.extend(points());
     seeds
@@ -499,7 +499,7 @@ fn access() -> [(&'static str, &'static str, Vec<u8>); 2] {
 }
 
 /// What format level 4 adds to the disks.
-fn tiering_and_restore() -> [(&'static str, &'static str, Vec<u8>); 5] {
+fn tiered_storage_and_restore() -> [(&'static str, &'static str, Vec<u8>); 5] {
     use shards::metadata::{Restore, RestoreStep, RestoredTopic, BUCKET_LEVEL};
     let tiered = LogCheckpoint { remote_start: Some(Offset(1)), ..checkpoint() };
     let (source, id) = (TopicId(Uuid::from_u128(0x77)), TopicId(Uuid::from_u128(0x78)));

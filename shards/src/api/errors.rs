@@ -47,7 +47,7 @@ impl From<ConfigError> for Refusal {
             | E::TooLong(_)
             | E::CompactionLags { .. }
             | E::TieredStorage
-            | E::Tiering(_)
+            | E::InvalidTieredStorage(_)
             | E::NeedsLevel { .. }
             | E::GroupLimit { .. }
             | E::MetricsMatch(_) => ErrorCode::InvalidConfig,

@@ -19,7 +19,7 @@ mod restored_users;
 
 use std::time::Duration;
 
-use self::bucket::{fill, scrub, tiering, view, Bucket};
+use self::bucket::{fill, scrub, tiered_storage, view, Bucket};
 use crate::shard::feature::{Archive, Endpoint, Feature};
 use crate::shard::health::{Kind, Problem};
 use crate::shard::rpc::RpcHandler;
@@ -88,7 +88,7 @@ fn start(broker: &Broker) {
     let (Some(bucket), shard) = (broker.bucket(), broker.shard()) else { return };
     bucket.is_started.set(true);
     shard.spawn(fill::follow(broker.clone())).detach();
-    shard.spawn(tiering::follow(broker.clone())).detach();
+    shard.spawn(tiered_storage::follow(broker.clone())).detach();
     scrub::start(broker, bucket);
     if shard.id() == META_SHARD {
         shard.spawn(liveness::show(broker.clone())).detach();

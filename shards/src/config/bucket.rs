@@ -73,12 +73,12 @@ impl Options {
 
 /// Kafka's settings of tiered storage, as they apply to a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tiering {
+pub struct TieredStorageConfig {
     /// Never for a compacted topic.
     pub is_enabled: bool,
     /// `remote.log.copy.disable`: nothing more leaves the disks.
     pub is_paused: bool,
-    /// Tiering is off. If it was on, the records that only the bucket has are to be deleted.
+    /// Tiered storage is off. If it was on, the records that only the bucket has are to be deleted.
     pub deletes_remote: bool,
     /// Negative for no limit.
     pub local_retention_ms: i64,
@@ -99,14 +99,14 @@ pub(super) fn check(
         return Err(ConfigError::TieredStorage);
     }
     let exceeds = |local: i64, all: i64| all >= 0 && (local < 0 || local > all);
-    let (Tiering { local_retention_ms, local_retention_bytes, .. }, all) =
-        (config.tiering, super::retention_config(&config));
+    let (TieredStorageConfig { local_retention_ms, local_retention_bytes, .. }, all) =
+        (config.tiered_storage, super::retention_config(&config));
     let mistake = if (is_on || configs.contains_key("backup.enable"))
         && brokers.format_level() < BUCKET_LEVEL
     {
         "remote.storage.enable and backup.enable need format level 4: upgrade all nodes, and run `chronik-server cluster \
          upgrade`."
-    } else if was_on && !is_on && !config.tiering.deletes_remote {
+    } else if was_on && !is_on && !config.tiered_storage.deletes_remote {
         "Switching remote.storage.enable off deletes the records that only the bucket has. Set \
          remote.log.delete.on.disable=true with it, or keep them and set remote.log.copy.disable=true."
     } else if !is_on {
@@ -122,7 +122,7 @@ pub(super) fn check(
     } else {
         return Ok(());
     };
-    Err(ConfigError::Tiering(mistake))
+    Err(ConfigError::InvalidTieredStorage(mistake))
 }
 
 #[cfg(test)]
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn tiering_needs_a_bucket_and_the_format_level() {
+    fn tiered_storage_needs_a_bucket_and_the_format_level() {
         assert_eq!(refusal(true, BUCKET_LEVEL, "", ON), "");
         assert!(refusal(false, BUCKET_LEVEL, "", ON).starts_with("Tiered Storage functionality"));
         assert_eq!(refusal(false, BUCKET_LEVEL, ON, ON), "", "a tiered topic can still be changed");
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn tiering_is_switched_off_only_with_consent_to_the_deletion() {
+    fn tiered_storage_is_switched_off_only_with_consent_to_the_deletion() {
         let change = |after: &str| refusal(true, BUCKET_LEVEL, ON, after);
         for after in ["", "remote.storage.enable=false", "remote.log.copy.disable=true"] {
             assert!(change(after).starts_with("Switching remote.storage.enable off"), "{after}");
@@ -203,7 +203,7 @@ mod tests {
     fn the_local_retention_follows_the_whole_one_unless_it_is_set() {
         let more = "retention.ms=9 retention.bytes=8 local.retention.bytes=7 remote.log.delete.on.disable=true";
         let configs = configs(&format!("{ON} {more}"));
-        let expected = Tiering {
+        let expected = TieredStorageConfig {
             is_enabled: true,
             is_paused: false,
             deletes_remote: false,
@@ -211,7 +211,7 @@ mod tests {
             local_retention_bytes: 7,
         };
         let config = on_broker(true, BUCKET_LEVEL, |view| TopicConfig::resolve(&configs, view));
-        assert_eq!(config.tiering, expected);
+        assert_eq!(config.tiered_storage, expected);
     }
 
     #[test]

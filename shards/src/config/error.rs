@@ -46,7 +46,7 @@ pub enum ConfigError {
     CompactionLags { min: i64, max: i64 },
     /// The settings of tiered storage contradict each other, or the cluster's level.
     #[error("{0}")]
-    Tiering(&'static str),
+    InvalidTieredStorage(&'static str),
     /// An older node would not know the key.
     #[error("{name} needs format level {level}: upgrade all nodes, and run `chronik-server cluster upgrade`.")]
     NeedsLevel { name: &'static str, level: u16 },

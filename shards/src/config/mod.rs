@@ -41,7 +41,7 @@ mod topic_table;
 pub use self::security::{HttpExceptions, ListenerOptions, LoginOptions, SecurityOptions};
 pub(crate) use self::topic_table::WRITE_CACHING;
 pub use broker::{BrokerConfig, Settings};
-pub use bucket::{BucketOptions, ObjectSizes, Tiering};
+pub use bucket::{BucketOptions, ObjectSizes, TieredStorageConfig};
 pub use console_url::ConsoleUrl;
 pub use definition::{Definition, Effect, Rule, Type};
 pub(crate) use derived::{

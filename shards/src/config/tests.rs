@@ -201,7 +201,7 @@ fn a_topic_resolves_to_typed_values() {
         is_backed_up: true,
         is_restoring: false,
         link: None,
-        tiering: super::Tiering {
+        tiered_storage: super::TieredStorageConfig {
             is_enabled: false,
             is_paused: false,
             deletes_remote: false,

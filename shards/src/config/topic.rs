@@ -10,7 +10,7 @@ use metadata::balancing::TOPIC_KEY;
 use metadata::Configs;
 
 use super::balancing;
-use super::bucket::{self, Tiering};
+use super::bucket::{self, TieredStorageConfig};
 use super::definition::Definition;
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
@@ -59,7 +59,7 @@ pub struct TopicConfig {
     pub segment_jitter_ms: i64,
     pub segment_index_bytes: u32,
     pub is_backed_up: bool,
-    pub tiering: Tiering,
+    pub tiered_storage: TieredStorageConfig,
     /// No setting: see [`metadata::Image::is_restoring`].
     pub is_restoring: bool,
     /// No setting: the link of which this topic is a mirror.
@@ -271,7 +271,7 @@ impl TopicConfig {
         };
         TopicConfig {
             is_backed_up: is_on("backup.enable"),
-            tiering: Tiering {
+            tiered_storage: TieredStorageConfig {
                 is_enabled: is_on("remote.storage.enable") && !has("compact"),
                 is_paused: is_on("remote.log.copy.disable"),
                 deletes_remote: !is_on("remote.storage.enable")

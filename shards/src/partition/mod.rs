@@ -147,8 +147,8 @@ pub struct Partition {
     reader: Option<backup::Reader>,
     /// When this replica last began to serve as the leader.
     leads_since: rt::Instant,
-    /// Tiering was switched off while this replica was open, with consent to delete the remote records.
-    ends_tiering: bool,
+    /// Tiered storage was switched off while this replica was open, with consent to delete the remote records.
+    disables_tiered_storage: bool,
     /// The same for all partitions of a shard.
     pub(crate) validation: Rc<Cell<validated::Validation>>,
     proposed_validated_from: Option<(Term, Option<i64>)>,
@@ -215,7 +215,7 @@ impl Partition {
             in_sync: None,
             reader: None,
             leads_since: groups.shard().now(),
-            ends_tiering: false,
+            disables_tiered_storage: false,
             validation: Rc::default(),
             proposed_validated_from: None,
             identity,
@@ -361,8 +361,8 @@ impl Partition {
         self.log.set_config(segments);
         self.log.set_mirror(config.link.is_some());
         self.is_imported = config.is_imported();
-        let was_tiered = std::mem::replace(&mut self.config, config).tiering.is_enabled;
-        self.follow_tiering(was_tiered);
+        let was_tiered = std::mem::replace(&mut self.config, config).tiered_storage.is_enabled;
+        self.apply_tiered_storage_config(was_tiered);
     }
 
     /// Ends all requests that wait for this partition, because its topic was deleted.

@@ -64,14 +64,15 @@ impl Partition {
 
     /// Whether the remote records are to be deleted. The configuration alone is no consent: a restored topic has remote
     /// records without ever having been tiered.
-    pub(crate) fn ends_tiering(&self) -> bool {
-        self.ends_tiering
+    pub(crate) fn disables_tiered_storage(&self) -> bool {
+        self.disables_tiered_storage
     }
 
     /// The consent is lost with a restart, so a leader acts on it at once. Retention repeats that if it fails.
-    pub(super) fn follow_tiering(&mut self, was_tiered: bool) {
-        self.ends_tiering = self.config.tiering.deletes_remote && (was_tiered || self.ends_tiering);
-        if was_tiered && self.ends_tiering && self.remote().is_some() {
+    pub(super) fn apply_tiered_storage_config(&mut self, was_tiered: bool) {
+        self.disables_tiered_storage = self.config.tiered_storage.deletes_remote
+            && (was_tiered || self.disables_tiered_storage);
+        if was_tiered && self.disables_tiered_storage && self.remote().is_some() {
             let _ = self.propose_control(Control::LogStart(self.local_log_start()));
         }
     }

@@ -25,7 +25,7 @@ use crate::support::{eventually, run, running, Broker, Host};
 
 pub const DATA_DIRS: [&str; 3] = ["data", "second", "third"];
 const TIERED: [&str; 2] = ["orders", "transactions"];
-const TIERING: [(&str, &str); 3] =
+const TIERED_STORAGE: [(&str, &str); 3] =
     [SMALL_SEGMENTS, ("remote.storage.enable", "true"), ("local.retention.bytes", "1")];
 /// The topic with `backup.enable=false`.
 pub const EXCLUDED: &str = "excluded";
@@ -105,13 +105,15 @@ pub fn record(release: &str, program: &Path, ending: &str, source: Option<&Sourc
     let mut broker = start(running(program), empty_directories(), &setup);
     let (nodes, name) = (Nodes::of_broker(&broker), format!("tiered-{ending}"));
     wait_for_restore_point(&broker);
-    workload::create(&nodes, "orders", 3, &TIERING);
+    workload::create(&nodes, "orders", 3, &TIERED_STORAGE);
     workload::records(&nodes, 0);
     workload::commit(&nodes, "simple", None, 1);
     workload::later_features(&nodes);
     workload::leader_racks(&nodes);
     workload::alter(&nodes, 4, "", "leader.racks", "fra,ams");
-    TIERING.iter().for_each(|(key, value)| workload::alter(&nodes, 2, "transactions", key, value));
+    TIERED_STORAGE
+        .iter()
+        .for_each(|(key, value)| workload::alter(&nodes, 2, "transactions", key, value));
     TIERED.iter().for_each(|topic| move_to_bucket(&nodes, topic));
     workload::trim(&nodes, "orders", 4);
     if has_policy(release) {

@@ -1,6 +1,6 @@
 //! The cache never serves what the log no longer has.
 //!
-//! Seeds mix appends, truncation, compaction, re-replication, retention, tiering and recreated
+//! Seeds mix appends, truncation, compaction, re-replication, retention, tiered storage and recreated
 //! topics with reads that overlap them. After each step, a read through the cache must give what
 //! the disk gives. Batches have one length, so that a stale one would pass every other check.
 

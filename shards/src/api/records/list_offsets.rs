@@ -219,7 +219,7 @@ async fn look_up_one(table: &PartitionTable, group: GroupId, ask: &OffsetQuery) 
             let partition = partition.borrow();
             let state = partition
                 .in_bucket()
-                .filter(|it| partition.config().tiering.is_enabled && it.start < it.sealed);
+                .filter(|it| partition.config().tiered_storage.is_enabled && it.start < it.sealed);
             let offset = state.map(|it| it.sealed - i64::from(ask.timestamp == LATEST_TIERED));
             let at =
                 |offset| OffsetResponse::at(offset, -1, log.epoch_at(Offset(offset)).unwrap_or(-1));

@@ -63,7 +63,7 @@ impl Progress {
 
 /// Whether the remote segments of a topic cannot stay in the bucket.
 pub(crate) fn must_download(config: &TopicConfig) -> bool {
-    config.cleanup.compact || config.tiering.deletes_remote
+    config.cleanup.compact || config.tiered_storage.deletes_remote
 }
 
 /// The settings of one topic may change during its restore, so its order has decided.

@@ -15,7 +15,7 @@ pub(crate) mod ownership;
 mod repair;
 pub(crate) mod scrub;
 pub(crate) mod sealing;
-pub(crate) mod tiering;
+pub(crate) mod tiered_storage;
 pub(crate) mod upload;
 mod upload_rate;
 pub(crate) mod view;

@@ -21,7 +21,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) type Mark = Option<Arc<BackupMark>>;
 
-/// Who has written the newest point. Only with `Own` is anything written or deleted, in the bucket or for tiering.
+/// Who has written the newest point. Only with `Own` is anything written or deleted, in the bucket or for tiered storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ownership {
     /// This cluster, or nobody has and a backup may begin.
@@ -113,7 +113,8 @@ async fn catch_up(broker: &Broker) -> Result<(), Error> {
 /// Whether a partition on any node may have records that only the bucket has.
 pub(crate) async fn may_need_old_objects(broker: &Broker) -> bool {
     let image = broker.image();
-    let is_tiered = |id| broker.metadata().topic_config(id).is_some_and(|it| it.tiering.is_enabled);
+    let is_tiered =
+        |id| broker.metadata().topic_config(id).is_some_and(|it| it.tiered_storage.is_enabled);
     mark(broker).is_some_and(|it| it.is_restored)
         || image.topics().any(|topic| is_tiered(topic.id))
         || has_remote_records(broker).await

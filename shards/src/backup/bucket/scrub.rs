@@ -11,7 +11,7 @@ use backup::replay::Depth;
 use backup::{history, verify, Error, Store};
 use wal::GroupId;
 
-use super::tiering::read_back;
+use super::tiered_storage::read_back;
 use super::Bucket;
 use crate::cluster::membership::decides;
 use crate::partition::PartitionRef;

@@ -145,7 +145,8 @@ impl Upload<'_> {
         let (state, mut sweeps) = (&job.state, self.bucket.sweeps.borrow_mut());
         let running = sweeps.remove(&job.group).filter(|sweep| sweep.term == job.note.term);
         let config = job.partition.borrow().config().clone();
-        let is_awaited = config.tiering.is_enabled && !self.bucket.is_swept(job.group, state);
+        let is_awaited =
+            config.tiered_storage.is_enabled && !self.bucket.is_swept(job.group, state);
         let is_compacted =
             (config.cleanup.compact || is_awaited) && job.log.remote_start().is_none();
         let has_all = (state.start + 1..=state.sealed).contains(&job.log.compacted().clean.0);

@@ -113,10 +113,10 @@ async fn expire_records(
         retention_ms: if trusts_clock { config.retention_ms } else { -1 },
         ..config
     };
-    let ends_tiering = partition.borrow().ends_tiering();
+    let disables_tiered_storage = partition.borrow().disables_tiered_storage();
     let wanted = match remote {
         None => log.retention(&config).await,
-        Some(remote) if ends_tiering => Ok(Some(Offset(remote.offsets.end))),
+        Some(remote) if disables_tiered_storage => Ok(Some(Offset(remote.offsets.end))),
         Some(remote) => tiered_log_start(broker, (&log, remote), &config, reaches_bucket).await,
     };
     move_start(partition, "log", Control::LogStart, wanted);

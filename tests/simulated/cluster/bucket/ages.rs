@@ -6,7 +6,7 @@ use admin::untimed::{self, Purpose};
 use net::builder::BatchBuilder;
 use rt::sim::BucketFaults;
 
-use super::tiering::{with_topics, PLAIN, TIERED};
+use super::tiered_storage::{with_topics, PLAIN, TIERED};
 use super::{Plan, Site, PAUSE};
 use crate::cluster::client::{commit_request, produce_request};
 

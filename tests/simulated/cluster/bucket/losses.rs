@@ -4,7 +4,7 @@ use backup::format::Summary;
 use net::builder::BatchBuilder;
 use rt::sim::{BucketFaults, CrashKind, DiskFaults};
 
-use super::tiering::{with_topics, PLAIN, TIERED};
+use super::tiered_storage::{with_topics, PLAIN, TIERED};
 use super::{consistent_points, newest, points, require_whole, Plan, Site};
 
 const DAY_MS: i64 = 86_400_000;
@@ -105,7 +105,7 @@ fn no_point_is_consistent_while_a_loss_lasts_whoever_leads() {
 }
 
 #[test]
-fn only_the_end_of_tiering_deletes_remote_records() {
+fn only_the_end_of_tiered_storage_deletes_remote_records() {
     let old = with_topics(Plan::new(1, 1, None));
     old.fill().unwrap();
     let site = old.restored_whole().unwrap();

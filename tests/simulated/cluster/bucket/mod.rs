@@ -8,7 +8,7 @@ mod schemas;
 mod slow_stores;
 mod stops;
 mod strangers;
-mod tiering;
+mod tiered_storage;
 mod validated;
 
 use std::sync::Arc;

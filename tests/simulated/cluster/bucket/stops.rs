@@ -7,7 +7,7 @@ use std::time::Duration;
 use net::builder::BatchBuilder;
 use rt::sim::CrashKind;
 
-use super::tiering::{with_topics, PLAIN, TIERED};
+use super::tiered_storage::{with_topics, PLAIN, TIERED};
 use super::{Plan, Site};
 use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::transactional::Producer;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rt::sim::{Bucket, BucketFaults, CrashKind};
 
-use super::tiering::{with_topics, TIERED};
+use super::tiered_storage::{with_topics, TIERED};
 use super::{newest, points, require_whole, Plan, Site};
 
 impl Site {

@@ -191,7 +191,7 @@ impl Operator {
         self.settings.borrow().bucket.clone()
     }
 
-    pub(super) fn begin_tiering(&self) -> Result<(), String> {
+    pub(super) fn enable_tiered_storage(&self) -> Result<(), String> {
         let replicas = self.stage.nodes.min(3) as i16;
         self.stage.cluster.client(move |client| async move {
             client

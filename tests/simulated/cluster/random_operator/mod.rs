@@ -294,7 +294,7 @@ impl Operator {
         let inspection = schemas.as_ref().map(|_| Inspection::start(&self.stage, 1_000));
         self.stage.run_for(2_000, 4_000)?;
         if self.bucket().is_some() {
-            self.begin_tiering()?;
+            self.enable_tiered_storage()?;
         }
         let mut memberships = memberships::Memberships::default();
         for _ in 0..self.stage.below(3, 6) {

@@ -18,6 +18,9 @@ use crate::partition::PartitionRef;
 use crate::shard::replicas::upkeep::{move_start, MANIFEST_TIMEOUT};
 use crate::shard::Broker;
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::backup::bucket::tiering";
+
 /// One step of local retention reads back so many remote segments, and so many at the same time.
 const VERIFIED_PER_STEP: usize = 32;
 const VERIFIED_AT_ONCE: usize = 4;
@@ -35,7 +38,7 @@ pub(crate) async fn follow(broker: Broker) {
             match step(&broker, bucket, &partition).await {
                 Ok(is_unfinished) => has_more |= is_unfinished,
                 Err(error) => {
-                    tracing::warn!("local retention waits until the bucket can be read: {error}");
+                    tracing::warn!(target: LOG_TARGET, "local retention waits until the bucket can be read: {error}");
                     break;
                 }
             }
@@ -102,16 +105,16 @@ async fn local_log_start(
     partition: &PartitionRef,
 ) -> Result<Option<Offset>, ReadError> {
     let (log, config) = (partition.borrow().log().clone(), partition.borrow().config().clone());
-    let (tiering, leads) = (config.tiering, partition.borrow().is_leader());
-    if !leads || config.is_restoring || !tiering.is_enabled || tiering.is_paused {
+    let (tiered_storage, leads) = (config.tiered_storage, partition.borrow().is_leader());
+    if !leads || config.is_restoring || !tiered_storage.is_enabled || tiered_storage.is_paused {
         return Ok(None);
     }
     let trusts_clock = broker.nodes().clock_ahead_ms(broker.shard()).is_none();
-    let retention_ms = if trusts_clock { tiering.local_retention_ms } else { -1 };
+    let retention_ms = if trusts_clock { tiered_storage.local_retention_ms } else { -1 };
     let config = RetentionConfig {
         delete: true,
         retention_ms,
-        retention_bytes: tiering.local_retention_bytes,
+        retention_bytes: tiered_storage.local_retention_bytes,
     };
     let Some(mut wanted) = log.retention(&config).await? else { return Ok(None) };
     if partition.borrow().config().link.is_some() {
