@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 use super::compress::{Codec, CompressError, DECOMPRESSED_MAX_BYTES};
 use super::decompress::decompress;
 use super::records::Record;
-use super::rewrite::{filler, with_records};
+use super::rewrite::{gap_batch, with_records};
 use super::{Batch, COMPRESSION_MASK, LENGTH_PREFIX_BYTES, LOG_APPEND_TIME_BIT};
 use crate::reader::{Malformed, Reader};
 
@@ -85,7 +85,7 @@ impl<'a> Message<'a> {
         records.is_sorted_by(|left, right| left.offset < right.offset).then_some(())?;
         let offsets = records.first()?.offset..records.last()?.offset.checked_add(1)?;
         i32::try_from(offsets.end.checked_sub(offsets.start)?).ok()?;
-        let mut header = filler(offsets, -1).header;
+        let mut header = gap_batch(offsets, -1).header;
         header.attributes = self.attributes & (COMPRESSION_MASK | LOG_APPEND_TIME_BIT);
         header.max_timestamp = self.record.timestamp;
         with_records(header, records.into_iter(), None).ok()

@@ -146,7 +146,7 @@ fn varlong_bytes(value: i64) -> usize {
 ///
 /// # Panics
 /// If there are more than 2^31 offsets.
-pub fn filler(offsets: Range<i64>, leader_epoch: i32) -> Batch {
+pub fn gap_batch(offsets: Range<i64>, leader_epoch: i32) -> Batch {
     let last_offset_delta = i32::try_from(offsets.end - 1 - offsets.start);
     let header = BatchHeader {
         base_offset: offsets.start,
@@ -165,7 +165,7 @@ pub fn filler(offsets: Range<i64>, leader_epoch: i32) -> Batch {
     seal(header, &[])
 }
 
-/// Whether these bytes are exactly one [`filler`].
-pub fn is_filler(bytes: &[u8]) -> bool {
+/// Whether these bytes are exactly one [`gap_batch`].
+pub fn is_gap_batch(bytes: &[u8]) -> bool {
     bytes.len() == HEADER_BYTES && BatchHeader::parse(bytes).is_ok_and(|it| !it.has_producer())
 }

@@ -267,8 +267,8 @@ impl<'a> Splitter<'a> {
 
     /// Skips white space and separators, and returns the next byte.
     fn peek(&mut self) -> u8 {
-        let is_filler = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | b',' | b':');
-        let skipped = self.take(self.rest.bytes().take_while(is_filler).count());
+        let is_separator = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | b',' | b':');
+        let skipped = self.take(self.rest.bytes().take_while(is_separator).count());
         self.line += skipped.bytes().filter(|byte| *byte == b'\n').count();
         self.rest.bytes().next().unwrap_or_default()
     }

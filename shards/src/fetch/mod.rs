@@ -13,7 +13,7 @@ use bytes::Bytes;
 use log::{AbortedTransaction, Offset, PartitionLog, ReadError, ReadRequest, ReadResponse};
 use metadata::NodeId;
 use net::batch::{BatchHeader, Batches, HEADER_BYTES};
-use net::rewrite::is_filler;
+use net::rewrite::is_gap_batch;
 use net::ErrorCode;
 use rt::Either;
 use wal::GroupId;
@@ -245,7 +245,7 @@ async fn read_partition(
             found = remote::read(&partition.borrow(), item, request, found);
         }
         Ok(response) => {
-            found.records = without_inner_fillers(response.batches);
+            found.records = without_inner_gap_batches(response.batches);
             if item.read_committed && !found.records.is_empty() {
                 found.aborted =
                     partition.borrow().aborted_between(request.from.0, response.next_offset.0);
@@ -266,10 +266,10 @@ async fn read_partition(
     found
 }
 
-/// Only a filler at the end tells the consumer something: where to continue.
-fn without_inner_fillers(mut batches: Vec<Bytes>) -> Vec<Bytes> {
+/// Only a gap batch at the end tells the consumer something: where to continue.
+fn without_inner_gap_batches(mut batches: Vec<Bytes>) -> Vec<Bytes> {
     let last = batches.pop();
-    batches.retain(|batch| !is_filler(batch));
+    batches.retain(|batch| !is_gap_batch(batch));
     batches.extend(last);
     batches
 }

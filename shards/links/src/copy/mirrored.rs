@@ -40,7 +40,7 @@ const STOP_AFTER: Duration = Duration::from_secs(10);
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// For so long, the high watermark in a response counts as the source's end.
 const END_VALID_FOR: Duration = Duration::from_secs(1);
-/// It takes 8,192 fillers.
+/// It takes 8,192 gap batches.
 const GAP_MAX: i64 = 1 << 44;
 /// How many batches without records are passed in the search for our last one.
 const GAPS_SEARCHED: usize = 10_000;

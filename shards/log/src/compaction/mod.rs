@@ -21,7 +21,7 @@ use std::io;
 use std::sync::Arc;
 
 use net::batch::Batch;
-use net::rewrite::is_filler;
+use net::rewrite::is_gap_batch;
 use rt::disk::Work;
 use wal::Index;
 
@@ -317,7 +317,7 @@ impl Pass<'_> {
             let is_same = match self.filter.apply(&batch, &mut self.pace.steps).await {
                 // A copy differs in its number of records, its horizon or its largest timestamp.
                 Some(kept) => kept.header == batch.header,
-                None => is_filler(&batch.bytes),
+                None => is_gap_batch(&batch.bytes),
             };
             if !is_same {
                 self.filter.rewind(unfinished);

@@ -1,13 +1,13 @@
 //! Writes a closed segment with its map and index under temporary names. FORMAT.md section 7.
 //!
-//! Readers verify that offsets have no gaps, so fillers take the offsets of removed batches. The
+//! Readers verify that offsets have no gaps, so gap batches take the offsets of removed batches. The
 //! map says that the segment holds no Raft entries. Belongs to one shard.
 
 use std::io;
 use std::ops::Range;
 
 use net::batch::{Batch, BatchHeader};
-use net::rewrite::filler;
+use net::rewrite::gap_batch;
 use rt::disk::{Disk, Work};
 use rt::{Buf, File, FileOptions, Mutation};
 use wal::{Index, Term};
@@ -39,7 +39,7 @@ pub(crate) struct SegmentWriter<'a> {
     written: u64,
     /// The first batch, and the last one with its position.
     ends: Option<(BatchHeader, BatchHeader, Position)>,
-    /// Offsets of removed batches that have no filler yet, and their leader epoch.
+    /// Offsets of removed batches that have no gap batch yet, and their leader epoch.
     gap: Option<(Range<i64>, i32)>,
     cursor: IndexCursor,
     index: Vec<IndexEntry>,
@@ -83,7 +83,7 @@ impl SegmentWriter<'_> {
         self.put(batch).await
     }
 
-    /// Leaves a batch out. A filler ends with its epoch, or consumers would see a truncation.
+    /// Leaves a batch out. A gap batch ends with its epoch, or consumers would see a truncation.
     pub(crate) async fn skip(&mut self, header: &BatchHeader) -> io::Result<()> {
         let epoch = header.partition_leader_epoch;
         if self.gap.as_ref().is_some_and(|(_, before)| *before != epoch) {
@@ -154,7 +154,7 @@ impl SegmentWriter<'_> {
 
     async fn fill_gap(&mut self) -> io::Result<()> {
         let Some((offsets, epoch)) = self.gap.take() else { return Ok(()) };
-        self.put(&filler(offsets, epoch)).await
+        self.put(&gap_batch(offsets, epoch)).await
     }
 
     async fn put(&mut self, batch: &Batch) -> io::Result<()> {

@@ -149,7 +149,7 @@ impl PartitionLog {
         let ReadResponse { batches, bytes, next_offset: end, .. } =
             self.batches(offsets, SPAN_BYTES).await?;
         if batches.is_empty() {
-            // Compaction has merged the rest of the segment into a filler.
+            // Compaction has merged the rest of the segment into a gap batch.
             return Err(ReadError::Removed);
         }
         let examined = context.shard.blocking(move || examine(batches)).await;

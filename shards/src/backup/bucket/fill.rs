@@ -1,6 +1,6 @@
 //! Fills the partitions of a restore that this shard leads, through their Raft groups.
 //!
-//! Fillers take the offsets that stay in the bucket. The other batches are appended as they were, but for their leader
+//! Gap batches take the offsets that stay in the bucket. The other batches are appended as they were, but for their leader
 //! epoch. Then open transactions are aborted, and the starts are set. Each step follows from the end of the log, so
 //! another leader goes on where this one has stopped.
 
@@ -265,7 +265,7 @@ impl Fill<'_> {
         for batch in batches {
             let (base, end) = (batch.header.base_offset, batch.header.next_offset());
             self.check(target, import.skip_to(base).await)?;
-            // Only fillers can reach beyond what was expected.
+            // Only gap batches can reach beyond what was expected.
             if base < import.log_end() || end > target.state.end {
                 self.check(target, import.skip_to(end.min(target.state.end)).await)?;
             } else if let Err(error) = batch.check_crc() {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::{stream, StreamExt};
 use log::{AbortedTransaction, Offset, PartitionLog, ReadError, ReadRequest};
 use net::batch::BatchHeader;
-use net::rewrite::{filler, is_filler};
+use net::rewrite::{gap_batch, is_gap_batch};
 use rt::{Instant, Mutation, Semaphore};
 use wal::GroupId;
 
@@ -30,9 +30,9 @@ const AT_ONCE: usize = 4;
 const TIME_MIN: Duration = Duration::from_secs(2);
 /// An object may take this long however short the interval is, or the latency of a distant store would keep it small.
 const OBJECT_TIME_MIN: Duration = Duration::from_secs(10);
-/// The epoch of a state whose packs have fillers in place of records. No log has it, so the state counts as diverged, and
+/// The epoch of a state whose packs have gap batches in place of records. No log has it, so the state counts as diverged, and
 /// the records are uploaded once `backup.enable` allows it.
-const FILLER_EPOCH: i32 = i32::MAX;
+const GAP_BATCH_EPOCH: i32 = i32::MAX;
 
 /// What the next point is to say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -255,7 +255,7 @@ impl Upload<'_> {
     async fn copy(&self, job: &mut Job) -> Result<(), Failure> {
         let (from, end) = (job.state.end, job.note.end);
         if !job.is_backed_up {
-            self.pack_fillers(job).await;
+            self.pack_gap_batches(job).await;
             return Ok(());
         }
         if from >= end || !self.has_time() {
@@ -283,7 +283,7 @@ impl Upload<'_> {
             let it = job.partition.borrow();
             (it.log_start(), it.local_log_start(), it.diverges_from(&job.state))
         };
-        if diverges && job.is_backed_up && job.state.epoch != FILLER_EPOCH {
+        if diverges && job.is_backed_up && job.state.epoch != GAP_BATCH_EPOCH {
             tracing::warn!(
                 "{}: the bucket has records that the partition has lost, so it is uploaded again",
                 job.name()
@@ -314,19 +314,19 @@ impl Upload<'_> {
     }
 
     /// Lets a restore keep the offsets of an excluded partition whose older records only the bucket has.
-    async fn pack_fillers(&self, job: &mut Job) {
+    async fn pack_gap_batches(&self, job: &mut Job) {
         let (state, end) = (job.state, job.note.end);
         // The catalog keeps all packs from the oldest one that a partition needs.
         let is_recent = self.age(state.packed_since) < self.bucket.options.sizes.seal_after;
-        if state.end == end && state.epoch == FILLER_EPOCH && is_recent {
+        if state.end == end && state.epoch == GAP_BATCH_EPOCH && is_recent {
             return;
         }
         job.state = state.without_packs();
         while job.state.end < end {
             let offsets = job.state.end..end.min(job.state.end + i64::from(i32::MAX));
-            let batch = filler(offsets, job.note.term.0 as i32).bytes;
+            let batch = gap_batch(offsets, job.note.term.0 as i32).bytes;
             let mut chunk = Chunk::of(&[batch]).expect("there is a batch");
-            chunk.epoch = FILLER_EPOCH;
+            chunk.epoch = GAP_BATCH_EPOCH;
             self.pack(job, &chunk).await;
         }
     }
@@ -433,14 +433,14 @@ pub(super) fn smallest_object(sizes: &ObjectSizes) -> u64 {
     sizes.block_bytes.div_ceil(2)
 }
 
-/// A batch within these offsets. Each replica has its own fillers and placeholders, which may reach beyond them.
+/// A batch within these offsets. Each replica has its own gap batches and placeholders, which may reach beyond them.
 fn clipped(batch: &Bytes, lowest: i64, end: i64) -> Result<Bytes, Failure> {
     let header = BatchHeader::parse(batch).map_err(|error| Failure::Local(error.to_string()))?;
     let offsets = header.base_offset.max(lowest)..header.next_offset().min(end);
     if offsets == (header.base_offset..header.next_offset()) {
         Ok(batch.clone())
-    } else if is_filler(batch) || (header.is_control() && !header.has_producer()) {
-        Ok(filler(offsets, header.partition_leader_epoch).bytes)
+    } else if is_gap_batch(batch) || (header.is_control() && !header.has_producer()) {
+        Ok(gap_batch(offsets, header.partition_leader_epoch).bytes)
     } else {
         Err(Failure::Local(format!(
             "the bucket has other batches than the log at offset {}",

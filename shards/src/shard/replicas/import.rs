@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use net::batch::Batch;
 use net::builder::{BatchBuilder, Marker};
-use net::rewrite::filler;
+use net::rewrite::gap_batch;
 use wal::{Index, Term};
 
 use crate::partition::control::Control;
@@ -59,7 +59,8 @@ impl Import<'_> {
     pub async fn skip_to(&self, offset: i64) -> Result<(), AppendError> {
         while self.log_end() < offset {
             let next = self.log_end();
-            self.append(&filler(next..offset.min(next.saturating_add(i32::MAX.into())), 0)).await?;
+            self.append(&gap_batch(next..offset.min(next.saturating_add(i32::MAX.into())), 0))
+                .await?;
         }
         Ok(())
     }

@@ -155,7 +155,7 @@ fn tidy(node: &mut Node) {
     let is_control = is_control(node);
     match node {
         Node::List(items) => {
-            items.retain(|item| !is_filler(item));
+            items.retain(|item| !is_gap_batch(item));
             items.iter_mut().for_each(tidy);
         }
         Node::Fields(fields) => {
@@ -186,7 +186,7 @@ fn hide_epoch(marker: &mut Node) {
     }
 }
 
-fn is_filler(batch: &Node) -> bool {
+fn is_gap_batch(batch: &Node) -> bool {
     field(batch, "count") == Some(0)
         && (is_control(batch) || values(batch, "producer_id") == ["-1"])
 }
