@@ -1,4 +1,4 @@
-//! What does Raft cost per entry? Groups of one voter propose, a turn gathers what they wrote, the
+//! What does Raft cost per entry? Groups of one voter propose, a turn batches what they wrote, the
 //! frame becomes durable, the next turn commits: over a log in memory that does nothing but copy.
 
 use std::cell::RefCell;
@@ -43,7 +43,7 @@ impl Machine for Counter {
     fn persisted(&mut self, _: Index) {}
 }
 
-/// A log that gathers bodies and is durable when told so.
+/// A log that buffers bodies and is durable when told so.
 struct Memory {
     frame: u64,
     bytes: Vec<u8>,

@@ -64,7 +64,7 @@ enum Next {
 fn next(core: &Core) -> Next {
     let state = core.state();
     let newest = state.files.last_key_value().map_or(state.current, |(sequence, _)| *sequence);
-    if newest < state.gather.file() {
+    if newest < state.group_commit.file() {
         // Frames are planned in this file already, so it is needed even beyond the budget.
         return Next::Prepare(newest.next());
     }
@@ -72,7 +72,7 @@ fn next(core: &Core) -> Next {
         return Next::Wait;
     }
     let room = crate::recycle::fits_spare(&state, &core.options);
-    if newest == state.gather.file() && (!state.spares.is_empty() || room) {
+    if newest == state.group_commit.file() && (!state.spares.is_empty() || room) {
         return Next::Prepare(newest.next());
     }
     // After the disk was full, creating a file is the only way to notice that there is space again.
@@ -103,11 +103,11 @@ async fn prepare(core: &Rc<Core>, sequence: FileSequence) -> Result<(), DiskErro
         let before = state
             .files
             .get(&sequence.previous())
-            .and_then(|before| state.gather.file_before(sequence, before.header.file_bytes));
+            .and_then(|before| state.group_commit.file_before(sequence, before.header.file_bytes));
         FileHeader {
             identity: core.identity,
             sequence,
-            salt: state.gather.salt_of(sequence),
+            salt: state.group_commit.salt_of(sequence),
             file_bytes: core.options.file_bytes,
             base: None,
             before,
@@ -174,8 +174,8 @@ async fn make_spare(
     let work = |left| {
         let is_next = matches!(next(core), Next::Prepare(_));
         let state = core.state();
-        let lag = state.gather.fill_lag(left, bytes) as f64 / bytes as f64;
-        goes_on(core).then(|| match state.files.contains_key(&state.gather.file()) {
+        let lag = state.group_commit.fill_lag(left, bytes) as f64 / bytes as f64;
+        goes_on(core).then(|| match state.files.contains_key(&state.group_commit.file()) {
             false => Work::flush(1.0),
             // The whole debt is due when the file is an eighth behind, which is its margin.
             true if is_next => Work::flush(8.0 * lag),

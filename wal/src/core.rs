@@ -1,7 +1,7 @@
 //! The state that the handle, the writer and the background tasks of one shard's log share.
 //!
 //! [`State`] is changed only synchronously; no borrow of it is held across an await. Order of
-//! events for a file: planned by `gather`, prepared (named `*.wal`, durable header), written, and
+//! events for a file: planned by `group_commit`, prepared (named `*.wal`, durable header), written, and
 //! retired once all of its live records are written again elsewhere and no frame needs it.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
@@ -15,7 +15,7 @@ use rt::{Dir, Gate, Instant, Mutation, Notify, Semaphore, Shard};
 use crate::error::{DiskError, WalError};
 use crate::files::LogFile;
 use crate::format::{record_bytes, RecordKind};
-use crate::gather::{Gather, Pushed};
+use crate::group_commit::{GroupCommit, Pushed};
 use crate::histograms::WalHistograms;
 use crate::index::{LiveIndex, Replica};
 use crate::options::WalOptions;
@@ -115,7 +115,7 @@ pub(crate) struct Core {
 
 pub(crate) struct State {
     pub index: LiveIndex<()>,
-    pub gather: Gather,
+    pub group_commit: GroupCommit,
     /// Log files by sequence, prepared ones included; the first is the oldest.
     pub files: BTreeMap<FileSequence, LogFile>,
     /// The size of all of `files`, which every append needs.
@@ -166,7 +166,7 @@ pub(crate) const RESERVED_FILES: u64 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stop {
     Running,
-    /// No further records; the writer finishes what is gathered.
+    /// No further records; the writer finishes what is buffered.
     Asked,
     /// The last frame is planned or written.
     Sealed,
@@ -243,8 +243,8 @@ impl Core {
             }
             return Err(error);
         }
-        let planned = state.gather.file();
-        let pushed = state.gather.push(&self.shard, parts);
+        let planned = state.group_commit.file();
+        let pushed = state.group_commit.push(&self.shard, parts);
         let Pushed { header, frame, offset, location } = pushed;
         state.index.apply(&header, location, parts.head.bytes(), ());
         state.stats.records += 1;
@@ -253,8 +253,8 @@ impl Core {
             state.stats.relocated_records += 1;
             state.stats.relocated_bytes += u64::from(location.length);
         }
-        let begun = state.gather.file() != planned;
-        let unprepared = !state.files.contains_key(&state.gather.file().next());
+        let begun = state.group_commit.file() != planned;
+        let unprepared = !state.files.contains_key(&state.group_commit.file().next());
         drop(state);
         if begun {
             self.pressure_wakeup.notify_one();
@@ -377,28 +377,28 @@ impl State {
 
     /// Whether data with a body of this size fits without the reserved files.
     fn has_data_room(&self, body_length: usize, options: &WalOptions) -> bool {
-        let begun = u64::from(self.gather.switches_file(body_length));
+        let begun = u64::from(self.group_commit.switches_file(body_length));
         self.free_files(options) >= RESERVED_FILES + begun
     }
 
     /// Approximately how many bytes of data the log would accept now.
     pub(crate) fn data_room_bytes(&self, options: &WalOptions) -> u64 {
         match self.free_files(options).checked_sub(RESERVED_FILES) {
-            Some(files) => files * options.file_bytes + self.gather.room_in_file(),
+            Some(files) => files * options.file_bytes + self.group_commit.room_in_file(),
             None => 0,
         }
     }
 
     /// Whether there is room for a frame without records, without waiting for a new file.
     pub(crate) fn has_room_for_empty(&self, options: &WalOptions) -> bool {
-        let next = self.gather.file().next();
+        let next = self.group_commit.file().next();
         let next_is_ready = || self.files.contains_key(&next) && self.free_files(options) > 0;
-        !self.gather.empty_switches_file() || next_is_ready()
+        !self.group_commit.empty_switches_file() || next_is_ready()
     }
 
     /// Whether frames wait for a file for which the disk has no space.
     pub(crate) fn lacks_file(&self) -> bool {
-        self.disk_full && !self.files.contains_key(&self.gather.file())
+        self.disk_full && !self.files.contains_key(&self.group_commit.file())
     }
 
     pub(crate) fn add_file(&mut self, file: LogFile) {
@@ -462,7 +462,7 @@ impl State {
 
     /// The size of the log files up to the one of the current frame, existing or planned.
     pub(crate) fn used_bytes(&self, options: &WalOptions) -> u64 {
-        let planned = self.gather.file();
+        let planned = self.group_commit.file();
         let newest = self.files.last_key_value().map_or(planned, |(sequence, _)| *sequence);
         let ahead = self.files.iter().rev().take_while(|(sequence, _)| **sequence > planned);
         let made = self.files_bytes - ahead.map(|(_, file)| file.header.file_bytes).sum::<u64>();

@@ -23,7 +23,7 @@ mod fields;
 mod files;
 pub mod format;
 mod frame_scan;
-mod gather;
+mod group_commit;
 mod histograms;
 mod import;
 mod index;

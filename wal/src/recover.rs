@@ -21,7 +21,7 @@ use crate::core::{Core, State, Stop, WalStats};
 use crate::error::{DiskError, WalError};
 use crate::files::{self, LogFile};
 use crate::format::{blocks, BadFrame, FileBefore, FileHeader, RecordKind, BLOCK_BYTES};
-use crate::gather::{Gather, Salts, Start};
+use crate::group_commit::{GroupCommit, Salts, Start};
 use crate::histograms::WalHistograms;
 use crate::index::{Entry, LiveIndex, Marked, Replica};
 use crate::options::WalOptions;
@@ -370,7 +370,7 @@ fn build(
     salts: Salts,
 ) -> Wal {
     let options = configured.fitted_to(replayed.index.longest_bytes());
-    let gather = Gather::new(Start {
+    let group_commit = GroupCommit::new(Start {
         file: file.header.sequence,
         file_bytes: file.header.file_bytes,
         next_number: replayed.verdict.last.next(),
@@ -397,7 +397,7 @@ fn build(
     index.drop_damaged();
     let state = State {
         index,
-        gather,
+        group_commit,
         files_bytes: log_files.values().map(|file| file.header.file_bytes).sum(),
         files: log_files,
         spares: spares.collect(),
@@ -453,7 +453,7 @@ async fn settle(wal: &Wal, fences: Fences) -> Result<(), WalError> {
         core.put(&fence_parts(*owner, damage.encode()), RecordClass::Needed)?;
     }
     if !fences.is_empty() {
-        let newest = core.state().gather.newest();
+        let newest = core.state().group_commit.newest();
         core.wait_durable(newest).await?;
     }
     for name in wal.unreadable.iter() {

@@ -97,12 +97,12 @@ pub(crate) fn go_on_with_what_lives(core: &Core) {
     let compacting = oldest.is_some_and(|oldest| oldest <= state.compact_up_to);
     if !state.refusing || compacting {
         // More was asked than even an empty log takes at once, so no recycling would end the refusal.
-        if oldest == Some(state.gather.file()) && !state.disk_full {
+        if oldest == Some(state.group_commit.file()) && !state.disk_full {
             state.refusing = false;
         }
         return;
     }
-    state.compact_up_to = state.gather.file();
+    state.compact_up_to = state.group_commit.file();
     let (before, needed) =
         (state.budget_bytes(&core.options), needed_budget_bytes(&state, &core.options));
     state.budget_min_bytes = needed;
@@ -136,7 +136,7 @@ fn fits_full_disk(state: &State, options: &WalOptions, cost: u64) -> bool {
         // Any two consecutive files contain more than one file can.
         files => (files / 2).max(1) * whole_file,
     };
-    cost + beside <= state.gather.room_in_file() || cost + beside <= surely_filled
+    cost + beside <= state.group_commit.room_in_file() || cost + beside <= surely_filled
 }
 
 /// Appends every live record of `file` again, and waits until all of them are durable.
@@ -199,7 +199,7 @@ impl Step {
 
     /// Appends the records that are still live, and waits until all are durable.
     async fn restate(self, core: &Core) -> Result<(), WalError> {
-        core.state_mut().gather.expect(self.bytes);
+        core.state_mut().group_commit.expect(self.bytes);
         for (record, body) in self.records {
             // The record may have been replaced while bodies were read.
             if core.state().index.is_live(&record.header(), record.location) {
@@ -207,7 +207,7 @@ impl Step {
                 core.state_mut().moved.insert(record.location, placed.location);
             }
         }
-        let newest = core.state().gather.newest();
+        let newest = core.state().group_commit.newest();
         core.wait_durable(newest).await
     }
 }
@@ -296,7 +296,7 @@ async fn declare_gone(core: &Rc<Core>, file: FileSequence) -> Result<(), WalErro
     let frame = {
         let mut state = core.state_mut();
         state.oldest_declared = file.next();
-        let frame = state.gather.next_written();
+        let frame = state.group_commit.next_written();
         state.declare = Some(frame);
         frame
     };

@@ -88,7 +88,7 @@ impl Wal {
             "only pointers have a separate payload"
         );
         let placed = self.append_reserved(record)?;
-        self.core.state_mut().gather.await_payload(payload);
+        self.core.state_mut().group_commit.await_payload(payload);
         Ok(placed)
     }
 
@@ -118,7 +118,7 @@ impl Wal {
     /// The last frame with a record in it: when it is durable, everything appended so far is
     /// durable.
     pub fn newest(&self) -> FrameNumber {
-        self.core.state().gather.newest()
+        self.core.state().group_commit.newest()
     }
 
     /// All frames up to this one are durable.
@@ -321,7 +321,7 @@ impl Wal {
     pub fn oldest_live_owners(&self, at_most: usize) -> Vec<Owner> {
         let state = self.core.state();
         let mut owners = Vec::new();
-        for file in state.files.keys().filter(|file| **file < state.gather.file()) {
+        for file in state.files.keys().filter(|file| **file < state.group_commit.file()) {
             let Some(live) = state.index.file(*file) else { continue };
             for (owner, records) in &live.owners() {
                 let replica = state.index.replica(*owner);

@@ -17,7 +17,7 @@ use crate::core::{Core, DurableFrame, State, Stop};
 use crate::error::{DiskError, WalError};
 use crate::files::LogFile;
 use crate::format::BLOCK_BYTES;
-use crate::gather::Frame;
+use crate::group_commit::Frame;
 use crate::options::{Flush, WalOptions};
 use crate::types::{FileSequence, FrameNumber};
 
@@ -63,15 +63,15 @@ fn next(core: &Core, commits: &mut Commits, confirm_at: Instant) -> Next {
         return Next::Done;
     }
     let now = core.shard.now();
-    let buffers_expire = state.gather.buffers.expire(now);
+    let buffers_expire = state.group_commit.buffers.expire(now);
     let mut is_empty_due = false;
-    if state.gather.is_empty() {
+    if state.group_commit.is_empty() {
         let room = state.has_room_for_empty(&core.options);
         let confirm = state.unconfirmed && room;
         if state.stop == Stop::Asked {
             state.stop = Stop::Sealed;
             if room {
-                state.gather.push_empty(&core.shard, true);
+                state.group_commit.push_empty(&core.shard, true);
             }
         } else if state.stop == Stop::Running {
             if state.declare.is_some() || (confirm && now >= confirm_at) {
@@ -81,15 +81,15 @@ fn next(core: &Core, commits: &mut Commits, confirm_at: Instant) -> Next {
             }
         }
     }
-    if (is_empty_due || !state.gather.is_empty())
-        && let Some(due) = commits.wait(now, state.gather.backlog_bytes())
+    if (is_empty_due || !state.group_commit.is_empty())
+        && let Some(due) = commits.wait(now, state.group_commit.backlog_bytes())
     {
         return Next::WaitUntil(due);
     }
     if is_empty_due {
-        state.gather.push_empty(&core.shard, false);
+        state.group_commit.push_empty(&core.shard, false);
     }
-    match state.gather.take(&core.shard) {
+    match state.group_commit.take(&core.shard) {
         Some(frame) => {
             state.in_flight = Some((frame.number, now));
             Next::Write(Box::new(frame))
@@ -110,7 +110,7 @@ fn debt(state: &State, options: &WalOptions, bytes: u64) -> f64 {
     if bytes < options.frame_max_bytes / 4 || state.index.live_by_file().sum::<u64>() < budget / 5 {
         return 0.0;
     }
-    if state.gather.backlog_bytes() > (budget / 16).max(8 * options.frame_max_bytes) {
+    if state.group_commit.backlog_bytes() > (budget / 16).max(8 * options.frame_max_bytes) {
         // The flush's checkpoints wait behind these frames, as on a follower that catches up.
         return 0.0;
     }

@@ -22,9 +22,9 @@ const ENOUGH_BYTES: usize = 4 << 20;
 pub(crate) struct Log {
     file: File,
     position: u64,
-    /// Of zeroes where nothing was gathered; direct writes begin on a block boundary in it.
+    /// Of zeroes where nothing was buffered; direct writes begin on a block boundary in it.
     buffer: Vec<u8>,
-    gathered: usize,
+    buffered_bytes: usize,
 }
 
 impl Log {
@@ -34,43 +34,43 @@ impl Log {
         let flags = (OFlags::DIRECT | OFlags::DSYNC).bits() as i32;
         let file = File::options().write(true).custom_flags(flags).open(path)?;
         file.sync_all()?;
-        Ok(Log { file, position: 0, buffer: Vec::new(), gathered: 0 })
+        Ok(Log { file, position: 0, buffer: Vec::new(), buffered_bytes: 0 })
     }
 
     /// Takes a frame into the next write.
-    pub(crate) fn gather(&mut self, frame: &[u8]) {
-        let end = self.gathered + frame.len();
+    pub(crate) fn append(&mut self, frame: &[u8]) {
+        let end = self.buffered_bytes + frame.len();
         let needed = end.next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
         if self.buffer.len() < needed {
             let mut larger = vec![0; needed.next_power_of_two()];
             let (from, to) = (aligned(&self.buffer), aligned(&larger));
-            larger[to..to + self.gathered]
-                .copy_from_slice(&self.buffer[from..from + self.gathered]);
+            larger[to..to + self.buffered_bytes]
+                .copy_from_slice(&self.buffer[from..from + self.buffered_bytes]);
             self.buffer = larger;
         }
-        let start = aligned(&self.buffer) + self.gathered;
+        let start = aligned(&self.buffer) + self.buffered_bytes;
         self.buffer[start..start + frame.len()].copy_from_slice(frame);
-        self.gathered = end;
+        self.buffered_bytes = end;
     }
 
     /// Whether the next write has its size.
     pub(crate) fn is_full(&self) -> bool {
-        self.gathered >= ENOUGH_BYTES
+        self.buffered_bytes >= ENOUGH_BYTES
     }
 
-    /// What was gathered is durable when this returns.
+    /// What was buffered is durable when this returns.
     pub(crate) fn write(&mut self) -> io::Result<()> {
-        if self.gathered == 0 {
+        if self.buffered_bytes == 0 {
             return Ok(());
         }
-        let length = self.gathered.next_multiple_of(BLOCK_BYTES);
+        let length = self.buffered_bytes.next_multiple_of(BLOCK_BYTES);
         if self.position + length as u64 > FILE_BYTES {
             self.position = 0;
         }
         let start = aligned(&self.buffer);
         self.file.write_all_at(&self.buffer[start..start + length], self.position)?;
         self.position += length as u64;
-        self.gathered = 0;
+        self.buffered_bytes = 0;
         Ok(())
     }
 }
@@ -92,8 +92,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("log");
         let mut log = Log::create(&path).unwrap();
-        log.gather(&[1; 3000]);
-        log.gather(&[2; 3000]);
+        log.append(&[1; 3000]);
+        log.append(&[2; 3000]);
         log.write().unwrap();
         log.write().unwrap();
         let bytes = fs::read(&path).unwrap();
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(log.position, 8192);
         let rounds = FILE_BYTES / (5 << 20) + 1;
         for round in 0..rounds {
-            log.gather(&vec![10 + round as u8; 5 << 20]);
+            log.append(&vec![10 + round as u8; 5 << 20]);
             assert!(log.is_full());
             log.write().unwrap();
         }

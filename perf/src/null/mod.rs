@@ -124,7 +124,7 @@ fn serve_durably(
                 Some(log) => log,
                 none => none.insert(open()?),
             };
-            log.gather(frame);
+            log.append(frame);
             copy.iter_mut().try_for_each(|copy| copy.follow(frame.len()))?;
         }
         let enough = log.as_ref().is_some_and(Log::is_full);

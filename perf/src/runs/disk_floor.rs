@@ -60,7 +60,7 @@ pub(super) fn wait_until_quiet(turn: &Turn<'_>) -> Result<(), PerfError> {
         let deadline = stalled + Duration::from_secs(turn.scaled(60));
         while Instant::now() < deadline.min(stalled + Duration::from_secs(3)) {
             let began = Instant::now();
-            log.gather(&[1]);
+            log.append(&[1]);
             log.write()?;
             if began.elapsed() > Duration::from_millis(30) {
                 stalled = Instant::now();
@@ -77,10 +77,10 @@ fn write(mut log: Log, mut due: &[Instant]) -> io::Result<Vec<Duration>> {
     while let Some(first) = due.first() {
         thread::sleep(first.saturating_duration_since(Instant::now()));
         let now = Instant::now();
-        let (gathered, later) = due.split_at(due.partition_point(|time| *time <= now));
-        gathered.iter().for_each(|_| log.gather(&[1; 1024]));
+        let (batch, later) = due.split_at(due.partition_point(|time| *time <= now));
+        batch.iter().for_each(|_| log.append(&[1; 1024]));
         log.write()?;
-        taken.extend(gathered.iter().map(Instant::elapsed));
+        taken.extend(batch.iter().map(Instant::elapsed));
         due = later;
     }
     Ok(taken)

@@ -31,7 +31,7 @@ pub enum JournalError {
     Refused(String),
 }
 
-/// A log that gathers records into frames.
+/// A log that batches records into frames.
 pub trait Journal {
     /// Appends a record. An entry truncates all entries of its owner from its index on.
     fn append(&mut self, record: RecordRef<'_>) -> Result<Placed, JournalError>;

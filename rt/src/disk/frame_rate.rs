@@ -2,7 +2,7 @@
 //!
 //! A volume with an IOPS limit serves a burst, and then stalls until its next period. Shards that
 //! write each request at once would spend their time in these stalls. So after repeated stalls,
-//! frames take turns at a little less than the rate that the disk has achieved, and each gathers
+//! frames take turns at a little less than the rate that the disk has achieved, and each batches
 //! more records. The rate then rises until the stalls return. Without stalls, no frame waits.
 
 use std::sync::atomic::AtomicU64;

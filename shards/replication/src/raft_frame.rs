@@ -1,4 +1,4 @@
-//! The frame in which the Raft messages for one connection gather until it can write again.
+//! The frame in which the Raft messages for one connection accumulate until it can write again.
 //!
 //! They share its header, its checksum and its place in the queue. Every release reads such frames.
 

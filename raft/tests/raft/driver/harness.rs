@@ -48,7 +48,7 @@ pub struct MemoryJournal {
     durable: Vec<Bytes>,
     /// Frames that are being written, oldest first.
     in_flight: VecDeque<(Vec<Record>, Bytes)>,
-    gathering: (Vec<Record>, Vec<u8>),
+    open_frame: (Vec<Record>, Vec<u8>),
     /// What recovery would find now.
     replicas: BTreeMap<Owner, RecoveredReplica>,
     pub failed: bool,
@@ -63,7 +63,7 @@ impl Default for MemoryJournal {
         MemoryJournal {
             durable: Vec::new(),
             in_flight: VecDeque::new(),
-            gathering: Default::default(),
+            open_frame: Default::default(),
             replicas: BTreeMap::new(),
             failed: false,
             frame_records_max: usize::MAX,
@@ -73,23 +73,23 @@ impl Default for MemoryJournal {
 }
 
 impl MemoryJournal {
-    /// The frame being gathered.
+    /// The frame being filled.
     fn number(&self) -> FrameNumber {
         FrameNumber((self.durable.len() + self.in_flight.len()) as u64 + 1)
     }
 
-    /// Starts writing the frame that is being gathered. `false` if it is empty.
+    /// Starts writing the frame that is being filled. `false` if it is empty.
     pub fn seal(&mut self) -> bool {
-        if self.gathering.0.is_empty() {
+        if self.open_frame.0.is_empty() {
             return false;
         }
-        let (records, bytes) = std::mem::take(&mut self.gathering);
+        let (records, bytes) = std::mem::take(&mut self.open_frame);
         self.in_flight.push_back((records, bytes.into()));
         true
     }
 
     /// Makes the oldest frame durable. If no frame is being written, starts with the one that is
-    /// being gathered.
+    /// being filled.
     fn sync(&mut self) -> Option<(FrameNumber, Bytes)> {
         if self.in_flight.is_empty() && !self.seal() {
             return None;
@@ -101,7 +101,7 @@ impl MemoryJournal {
     }
 
     fn crash(&mut self) {
-        self.gathering = Default::default();
+        self.open_frame = Default::default();
         self.in_flight.clear();
         self.trace.clear();
     }
@@ -180,11 +180,11 @@ impl Journal for MemoryJournal {
         if self.failed {
             return Err(JournalError::Failed("the test broke it".into()));
         }
-        if self.gathering.0.len() >= self.frame_records_max {
+        if self.open_frame.0.len() >= self.frame_records_max {
             self.seal();
         }
         let frame = self.number();
-        let (records, bytes) = &mut self.gathering;
+        let (records, bytes) = &mut self.open_frame;
         let position = bytes.len() as u32;
         let mut put = |slices: &[&[u8]]| {
             slices.iter().for_each(|slice| bytes.extend_from_slice(slice));

@@ -101,7 +101,7 @@ fn records_of_one_turn_share_a_frame_and_come_back() {
 }
 
 #[test]
-fn a_burst_is_split_and_what_gathers_meanwhile_goes_out_together() {
+fn a_burst_is_split_and_what_arrives_meanwhile_goes_out_together() {
     rt::sim::run(2, |shard| async move {
         let (wal, _) = open(&shard).await;
         let first = entry(&wal, 1, 1, &[1; 10]).unwrap();

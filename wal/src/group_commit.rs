@@ -1,4 +1,4 @@
-//! Collects records into frames, and plans the place of each frame.
+//! Group commit: collects records into frames, and plans the place of each frame.
 //!
 //! The place of a record is known when it is appended, so each frame gets its place when it is
 //! begun: one after the other in a file, then in the next file. Body bytes are copied here;
@@ -51,7 +51,7 @@ pub(crate) struct Pushed {
 }
 
 /// The frames that the writer has not taken yet, oldest first. Records are added to the last one.
-pub(crate) struct Gather {
+pub(crate) struct GroupCommit {
     frames: VecDeque<Frame>,
     /// The place of the next frame.
     file: FileSequence,
@@ -72,7 +72,7 @@ pub(crate) struct Gather {
     begun: VecDeque<(FileSequence, FrameNumber)>,
 }
 
-/// The number of files in [`Gather::begun`]; no more files are planned before they are prepared.
+/// The number of files in [`GroupCommit::begun`]; no more files are planned before they are prepared.
 const BEGUN_FILES: usize = 16;
 
 /// The plan when a log is opened.
@@ -104,9 +104,9 @@ impl Salts {
     }
 }
 
-impl Gather {
-    pub(crate) fn new(start: Start) -> Gather {
-        Gather {
+impl GroupCommit {
+    pub(crate) fn new(start: Start) -> GroupCommit {
+        GroupCommit {
             frames: VecDeque::new(),
             file: start.file,
             position: BLOCK_BYTES,
