@@ -334,7 +334,7 @@ impl MemoryBudget {
     }
 
     /// Whether slow producers have all of the budget that they may take.
-    pub(crate) fn is_crowded(&self) -> bool {
+    pub(crate) fn needs_backpressure(&self) -> bool {
         self.shared.leaves_only_reserve(self.shared.of_slow.get())
     }
 
@@ -343,7 +343,7 @@ impl MemoryBudget {
         self.shared.leaves_only_reserve(self.used_bytes())
     }
 
-    /// Resolves when a charge shrinks while the budget is crowded or short.
+    /// Resolves when a charge shrinks while the budget is short or needs backpressure.
     pub(crate) async fn freed(&self) {
         self.lane(Pace::Prompt).freed.notified().await;
     }
@@ -407,7 +407,7 @@ impl MemoryBudget {
     }
 
     pub(crate) fn has_room(&self, pace: Pace) -> bool {
-        !self.is_short() && (pace == Pace::Prompt || !self.is_crowded())
+        !self.is_short() && (pace == Pace::Prompt || !self.needs_backpressure())
     }
 
     fn lane(&self, pace: Pace) -> &Lane {

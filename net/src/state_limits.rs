@@ -144,7 +144,7 @@ impl StateLimit {
     }
 
     /// Whether finished state should give way.
-    pub fn is_crowded(&self) -> bool {
+    pub fn is_nearly_full(&self) -> bool {
         self.excess() > 0
     }
 

@@ -22,7 +22,7 @@ use crate::options::WalOptions;
 use crate::read_cache::ReadCache;
 use crate::record::{Damage, Parts, RecordClass};
 use crate::recover::fence_parts;
-use crate::types::{FileSequence, FrameNumber, HeldBack, Identity, Index, Location, Owner};
+use crate::types::{Backpressure, FileSequence, FrameNumber, Identity, Index, Location, Owner};
 
 /// A write that takes longer than this is reported ([`crate::Wal::stalled`]).
 pub(crate) const STALLED_AFTER: Duration = Duration::from_secs(1);
@@ -145,8 +145,8 @@ pub(crate) struct State {
     pub stop: Stop,
     /// Data was refused for want of room, and no room has been made since.
     pub refusing: bool,
-    /// See [`crate::Wal::hold_back`].
-    pub held_back: HeldBack,
+    /// See [`crate::Wal::apply_backpressure`].
+    pub backpressure: Backpressure,
     /// Files up to this one are recycled even if they are full of live records, because the layers
     /// above cannot replace those.
     pub compact_up_to: FileSequence,

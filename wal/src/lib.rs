@@ -65,7 +65,7 @@ pub use progress::ReplayProgress;
 pub use record::{Damage, PayloadDurable, RecordRef, Tail};
 pub use recover::{Recovered, RecoveredEntry, RecoveredReplica, RecoveryReport};
 pub use types::{
-    shard_of, FileSequence, FrameNumber, GroupId, HardState, HeldBack, Identity, Index, Location,
-    NodeId, Owner, ReplicaId, Term,
+    shard_of, Backpressure, FileSequence, FrameNumber, GroupId, HardState, Identity, Index,
+    Location, NodeId, Owner, ReplicaId, Term,
 };
 pub use wal::{Pressure, Wal};

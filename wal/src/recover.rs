@@ -415,7 +415,7 @@ fn build(
         poisoned: None,
         stop: Stop::Running,
         refusing: false,
-        held_back: Default::default(),
+        backpressure: Default::default(),
         compact_up_to: FileSequence(0),
         budget_min_bytes: 0,
         disk_full: false,

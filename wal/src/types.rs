@@ -125,10 +125,10 @@ pub struct Identity {
 
 /// Whose data the log does not admit, because the layers above are short of memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub enum HeldBack {
+pub enum Backpressure {
     #[default]
-    Nobody,
+    Off,
     Clients,
     /// The leaders on other nodes too.
-    Everybody,
+    All,
 }

@@ -21,7 +21,8 @@ use crate::record::{
 use crate::recover::{self, Recovered};
 use crate::recycle;
 use crate::types::{
-    FrameNumber, HardState, HeldBack, Identity, Index, Location, Owner, ReplicaId, Term, LOG_ITSELF,
+    Backpressure, FrameNumber, HardState, Identity, Index, Location, Owner, ReplicaId, Term,
+    LOG_ITSELF,
 };
 
 /// How urgently the layers above should write checkpoints, so that old files can be recycled.
@@ -353,7 +354,7 @@ impl Wal {
     /// advance, since an entry that Raft has accepted cannot be withdrawn. If there is no room, the
     /// log begins to free space.
     pub fn has_data_room(&self, bytes: u64) -> bool {
-        self.has_room_to_follow(bytes) && self.core.state().held_back == HeldBack::Nobody
+        self.has_room_to_follow(bytes) && self.core.state().backpressure == Backpressure::Off
     }
 
     /// The same for the entries of a leader on another node.
@@ -362,12 +363,12 @@ impl Wal {
         if bytes > room {
             self.core.refuse();
         }
-        bytes <= room && self.core.state().held_back < HeldBack::Everybody
+        bytes <= room && self.core.state().backpressure < Backpressure::All
     }
 
     /// What was admitted before is still taken.
-    pub fn hold_back(&self, who: HeldBack) {
-        if std::mem::replace(&mut self.core.state_mut().held_back, who) > who {
+    pub fn apply_backpressure(&self, who: Backpressure) {
+        if std::mem::replace(&mut self.core.state_mut().backpressure, who) > who {
             self.core.room_wakeup.notify_all();
         }
     }

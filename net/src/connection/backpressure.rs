@@ -104,7 +104,7 @@ impl Connection {
 
     fn must_pause_reading(&self, frames: &FrameReader) -> bool {
         self.slow_since.get().is_some()
-            && self.network.memory.is_crowded()
+            && self.network.memory.needs_backpressure()
             && self.exceeds_share(frames.next_length())
     }
 

@@ -111,7 +111,11 @@ async fn serve_over(
         .max_buf_size(HEAD_MAX_BYTES)
         .serve_connection(io, responding);
     let too_slow = async {
-        rt::either(watch(shard, network, &activity), crowds_out(shard, network, &activity)).await;
+        rt::either(
+            watch(shard, network, &activity),
+            evict_under_pressure(shard, network, &activity),
+        )
+        .await;
     };
     let in_time = rt::either(connection, too_slow).await;
     match &in_time {
@@ -177,7 +181,7 @@ async fn watch(shard: &rt::Shard, network: &Network, activity: &Activity) {
 }
 
 /// Ends when a long response is late, and others lack its memory. Until then a slow client may go on.
-async fn crowds_out(shard: &rt::Shard, network: &Network, activity: &Activity) {
+async fn evict_under_pressure(shard: &rt::Shard, network: &Network, activity: &Activity) {
     activity.charged.notified().await;
     shard.sleep(network.limits.stall_when_short).await;
     while !activity.charge.borrow().as_ref().is_some_and(Charge::is_short) {

@@ -4,8 +4,8 @@
 //! - Each step has a budget. If a slot of the wheel needs more, time passes more slowly for its groups.
 //! - Groups that have had entries since their last rest have a wheel and a budget of their own.
 //!   Thousands of idle groups that a restart has woken do not delay them.
-//! - On a crowded shard, idle groups return to rest sooner.
-//! - While any node is crowded, election timeouts are longer, unless the leader's node is down.
+//! - On an overloaded shard, idle groups return to rest sooner.
+//! - While any node is overloaded, election timeouts are longer, unless the leader's node is down.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -20,8 +20,8 @@ const BUDGET: usize = 1536;
 const SILENT_COST: usize = 1;
 const HEARTBEAT_COST: usize = 8;
 const CAMPAIGN_COST: usize = 32;
-/// A shard is crowded if more groups than this need ticks.
-const CROWD: usize = 1024;
+/// A shard is overloaded if more groups than this need ticks.
+const OVERLOAD_GROUPS: usize = 1024;
 /// Up to this many groups, heartbeats and elections are too cheap to keep an overload going.
 pub(crate) const FEW_GROUPS: usize = 128;
 /// The factor by which a timeout grows in an overload. It applies twice to idle groups.
@@ -70,7 +70,7 @@ impl Driver {
 
     /// Returns the cost.
     fn tick_group(&mut self, key: usize) -> usize {
-        let extends_timeouts = self.ticks.extends_timeouts || self.is_crowded();
+        let extends_timeouts = self.ticks.extends_timeouts || self.is_overloaded();
         let has_many_idle = self.idle_awake_count() > FEW_GROUPS;
         let group = group_at(&mut self.members, key).filter(|group| group.lane.is_some());
         // A replica whose disk does not respond must not campaign: it could not lead.
@@ -127,11 +127,11 @@ impl Driver {
         self.ticks.lanes[0].wheel.len()
     }
 
-    pub(crate) fn is_crowded(&self) -> bool {
-        self.awake_count() > CROWD
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.awake_count() > OVERLOAD_GROUPS
     }
 
-    /// Sets whether heartbeats may be late although this shard is not crowded, and whether
+    /// Sets whether heartbeats may be late although this shard is not overloaded, and whether
     /// some leaders are known to have failed although their nodes are up.
     pub(crate) fn set_extended_timeouts(&mut self, extends_timeouts: bool, suspects_leaders: bool) {
         self.ticks.suspects_leaders = suspects_leaders;

@@ -40,7 +40,7 @@ pub(super) async fn follow(inner: Rc<Inner>) {
             let mut driver = inner.driver.borrow_mut();
             let late = now.saturating_since(due);
             let is_starved = late > slot && driver.awake_count() > FEW_GROUPS;
-            let is_overloaded = is_starved || driver.is_crowded();
+            let is_overloaded = is_starved || driver.is_overloaded();
             if is_overloaded {
                 inner.overload.is_own.set(true);
                 inner.overload.extended_until.set(now + EXTENDED_TIMEOUTS_FOR);

@@ -12,7 +12,7 @@ use rt::{Dir, Instant, Mapped, Notify, Semaphore, Shard};
 
 use super::partition::PartitionInner;
 use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
-use crate::flush::crowding::Crowding;
+use crate::flush::backpressure::FlushBackpressure;
 use crate::flush::keeping::Keeping;
 use crate::flush::lanes::Lanes;
 use crate::flush::schedule::RoundDebt;
@@ -69,7 +69,7 @@ pub struct LogContext {
     pub(super) stats: Cell<LogStats>,
     pub(super) corrupt_in_memory: Cell<u64>,
     pub(super) dirty: RefCell<DirtyList>,
-    pub(super) crowding: Rc<Crowding>,
+    pub(super) flush_backpressure: Rc<FlushBackpressure>,
     /// Notified when a round may be due.
     pub(super) wakeup: Notify,
     /// One round, or one switch to another disk, at a time.
@@ -132,7 +132,7 @@ impl LogContext {
             shard,
             files,
             reader,
-            crowding: Crowding::new(options.cache_bytes),
+            flush_backpressure: FlushBackpressure::new(options.cache_bytes),
             options,
             stats: Cell::default(),
             corrupt_in_memory: Cell::new(0),

@@ -23,7 +23,7 @@ use super::state::{ClosedSegment, LogState};
 use super::state_file;
 use super::syncs::Syncs;
 use super::types::{LogEntry, Offset, PartitionIdentity, Payload, SegmentConfig};
-use crate::flush::crowding::Crowd;
+use crate::flush::backpressure::UnflushedEntries;
 use crate::flush::staged_batches::{StagedEntry, StagingFile};
 use crate::read::record_times::RecordTimes;
 use crate::read::segment_identity::check_active;
@@ -94,7 +94,7 @@ pub(super) struct PartitionInner {
     /// The number of its newest run in the shard's tail.
     pub tail_run: Cell<u64>,
     /// Its entries that a round would free.
-    pub crowd: Crowd,
+    pub unflushed_entries: UnflushedEntries,
     /// Segment files that no checkpoint names. They are removed before anything is written.
     pub strays: RefCell<Strays>,
     /// Directories of earlier generations may exist. They are removed before anything is written.
@@ -245,7 +245,7 @@ impl PartitionLog {
             is_mirror: Cell::new(false),
             is_unread: Cell::new(false),
             tail_run: Cell::new(0),
-            crowd: Crowd::of(&context.crowding),
+            unflushed_entries: UnflushedEntries::of(&context.flush_backpressure),
             strays: RefCell::new(strays),
             has_older: Cell::new(identity.generation > 0),
             has_leftovers: Cell::new(true),
@@ -451,16 +451,20 @@ impl PartitionInner {
             let state = self.state.borrow();
             (state.writable_bytes(), state.has_retired() || self.has_older.get())
         };
-        self.count_crowd();
+        self.count_unflushed_entries();
         if writable > 0 || retired {
             self.enter_dirty_list(writable, retired);
         }
     }
 
-    pub(crate) fn count_crowd(&self) {
+    pub(crate) fn count_unflushed_entries(&self) {
         let state = self.state.borrow();
         let is_writable = state.writable_bytes() > 0 && !self.removed.get();
-        self.crowd.set(if is_writable { state.last_index.0 - state.flushed.index.0 } else { 0 });
+        self.unflushed_entries.set(if is_writable {
+            state.last_index.0 - state.flushed.index.0
+        } else {
+            0
+        });
     }
 
     /// Adds the partition to the next round if a batch begins a new segment by its time. Otherwise a
@@ -505,7 +509,7 @@ impl PartitionInner {
     /// The partition was removed: its bytes do not count as dirty any more. The next round removes
     /// it from the list.
     fn leave_dirty_list(&self) {
-        self.crowd.set(0);
+        self.unflushed_entries.set(0);
         if let Some(bytes) = self.dirty.take() {
             self.context.dirty.borrow_mut().bytes -= bytes;
         }

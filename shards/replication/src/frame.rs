@@ -54,7 +54,7 @@ pub enum FrameError {
     #[error("a malformed frame of kind {0:?}")]
     Body(Kind),
     #[error("more concurrent requests than allowed")]
-    Crowd,
+    TooManyRequests,
 }
 
 /// The first bytes of a frame, decoded. The checksum is still to be verified.

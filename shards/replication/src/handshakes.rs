@@ -88,7 +88,7 @@ impl Inner {
         };
         if let Some((_, (address, task))) = oldest {
             drop(task);
-            self.report_stranger(address, Stranger::Crowded);
+            self.report_stranger(address, Stranger::TooManyHandshakes);
         }
         let address = accepted.peer_addr();
         let handshake = Rc::clone(&self).read_hello(id, accepted);

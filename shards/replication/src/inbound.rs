@@ -385,7 +385,7 @@ impl InboundSink<'_> {
         };
         // The peer respects the limit, but it may give up a call before this node does.
         if self.running.get() >= 2 * calls_max {
-            return Err(FrameError::Crowd);
+            return Err(FrameError::TooManyRequests);
         }
         let Request { id, timeout_ms, kind, body } = request;
         let (founding, from) = (&self.net.founding, &self.from);

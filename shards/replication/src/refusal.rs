@@ -216,7 +216,7 @@ pub enum Stranger {
     /// The handshake has a wrong checksum or invalid contents.
     Damaged,
     /// It was closed for newer connections before its handshake was complete.
-    Crowded,
+    TooManyHandshakes,
 }
 
 impl Stranger {
@@ -229,7 +229,7 @@ impl Stranger {
         Stranger::Silent,
         Stranger::Cut,
         Stranger::Damaged,
-        Stranger::Crowded,
+        Stranger::TooManyHandshakes,
     ];
 
     /// Guesses by the first bytes.
@@ -258,7 +258,7 @@ impl Stranger {
             Stranger::Silent => "silent",
             Stranger::Cut => "cut",
             Stranger::Damaged => "damaged",
-            Stranger::Crowded => "crowded",
+            Stranger::TooManyHandshakes => "crowded",
         }
     }
 
@@ -293,7 +293,7 @@ impl fmt::Display for Stranger {
             }
             Stranger::Cut => "it closed the connection during the handshake",
             Stranger::Damaged => "its handshake is damaged or malformed",
-            Stranger::Crowded => {
+            Stranger::TooManyHandshakes => {
                 "it was closed for newer connections before its handshake was complete"
             }
         })

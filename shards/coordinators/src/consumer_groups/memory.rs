@@ -119,7 +119,7 @@ impl Coordinator {
     pub(super) fn evict_empty_groups(&mut self, now: Now) {
         self.count();
         for _ in 0..EVICTION_STEP_GROUPS {
-            if !self.state_limit.is_crowded() {
+            if !self.state_limit.is_nearly_full() {
                 return;
             }
             let Some(id) = self.deserted.pop_first() else { return };

@@ -149,7 +149,7 @@ impl IdleIds {
     /// whether it should ask again at once.
     pub(crate) fn choose(&self) -> (Vec<Arc<str>>, bool) {
         let Some((node, number)) = &self.node else { return (Vec::new(), false) };
-        if !node.state_limit.is_crowded() {
+        if !node.state_limit.is_nearly_full() {
             return (Vec::new(), false);
         }
         let mut index = node.lock();
@@ -168,7 +168,7 @@ impl IdleIds {
     pub(crate) fn make_room(&self) -> bool {
         self.node.as_ref().is_some_and(|(node, _)| {
             let index = node.lock();
-            node.state_limit.is_crowded() && !index.due.is_empty()
+            node.state_limit.is_nearly_full() && !index.due.is_empty()
                 || index.next(&node.state_limit).is_some()
         })
     }
@@ -385,7 +385,7 @@ impl Index {
         assert!(is_balanced || !self.ids.is_empty(), "nothing is counted without an id");
     }
 
-    /// The id that gives way next, if the node would still be crowded without those that are due.
+    /// The id that gives way next, if the node would still be nearly full without those that are due.
     fn next(&self, state_limit: &StateLimit) -> Option<Stamp> {
         if state_limit.excess() <= self.due_bytes as u64 {
             return None;

@@ -1,6 +1,6 @@
 //! How batches reach their segments: in flush rounds, or staged before they are committed.
 
-pub(crate) mod crowding;
+pub(crate) mod backpressure;
 pub(crate) mod filling;
 pub(crate) mod flush_plan;
 pub(crate) mod keeping;

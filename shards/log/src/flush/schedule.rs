@@ -67,7 +67,7 @@ impl LogContext {
         };
         // No round frees the batches of a hanging disk.
         let helps = || dirty.bytes >= EARLY_PARTITION_BYTES || !self.has_deferred();
-        dirty.bytes >= enough || (self.crowding.needs_round() && helps())
+        dirty.bytes >= enough || (self.flush_backpressure.needs_round() && helps())
     }
 
     /// When the age of the dirty partitions makes a round due.
@@ -96,7 +96,7 @@ impl LogContext {
 
     /// The debt of the current round. From 1 on, it must hurry.
     pub(super) fn present_debt(&self) -> f64 {
-        let plan = self.round_debt.plan.get().filter(|_| !self.crowding.is_urgent());
+        let plan = self.round_debt.plan.get().filter(|_| !self.flush_backpressure.is_urgent());
         let Some((began, time)) = plan else { return 1.0 };
         let RoundDebt { behind_bytes, staged_bytes, .. } = &self.round_debt;
         let behind_bytes = behind_bytes.get() + staged_bytes.get() / STAGED_DIVISOR;

@@ -409,7 +409,7 @@ impl Flusher {
 
     /// The partition waits for a repair, unless another log has taken the place of this one.
     fn give_up(&self, partition: &PartitionInner, lost: &FlushError) {
-        partition.crowd.set(0);
+        partition.unflushed_entries.set(0);
         if !partition.removed.get() {
             self.sink.give_up(partition.identity.owner, lost.to_string());
         }

@@ -491,6 +491,6 @@ pub(super) fn apply(partition: &Rc<PartitionInner>, written: Option<Written>) ->
         partition.state.borrow_mut().apply(applied);
         bytes
     });
-    partition.count_crowd();
+    partition.count_unflushed_entries();
     bytes
 }

@@ -86,9 +86,9 @@ impl LogContext {
         self.running_lane(identity).unwrap_or_else(|| self.files.disk(identity))
     }
 
-    /// What a short entry counts for, so that one disk cannot reach the limit of `crowding` either.
+    /// What a short entry counts for, so that one disk cannot reach the limit of `backpressure` either.
     fn entry_least_bytes(&self) -> u64 {
-        self.options.unflushed_max_bytes / self.crowding.round_entries()
+        self.options.unflushed_max_bytes / self.flush_backpressure.round_entries()
     }
 }
 
@@ -98,7 +98,7 @@ impl PartitionInner {
         let state = self.state.borrow();
         let logged = state.pending().filter(|batch| batch.staged.is_none());
         let logged_bytes: u64 = logged.map(|batch| u64::from(batch.length)).sum();
-        let by_number = self.crowd.entries() * self.context.entry_least_bytes();
+        let by_number = self.unflushed_entries.entries() * self.context.entry_least_bytes();
         logged_bytes.min(state.writable_bytes()).max(by_number)
     }
 
@@ -148,8 +148,9 @@ impl PartitionLog {
 
     /// Event: a batch of this size has entered the WAL.
     pub fn note_logged(&self, bytes: u64) {
-        let PartitionInner { context, identity, crowd, .. } = &*self.inner;
-        let least_bytes = if crowd.entries() > 0 { context.entry_least_bytes() } else { 0 };
+        let PartitionInner { context, identity, unflushed_entries, .. } = &*self.inner;
+        let least_bytes =
+            if unflushed_entries.entries() > 0 { context.entry_least_bytes() } else { 0 };
         context.unflushed.add(context.lane_of(identity), bytes.max(least_bytes));
         if context.has_disk_for_round() {
             context.wakeup.notify_one();

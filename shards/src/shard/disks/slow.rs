@@ -17,7 +17,7 @@ use std::time::Duration;
 use log::PartitionIdentity;
 use metadata::NodeId;
 use rt::{Mutation, ShardId};
-use wal::{HeldBack, Pressure};
+use wal::{Backpressure, Pressure};
 
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
@@ -208,7 +208,7 @@ fn producers_wait(broker: &Broker) -> bool {
     let logs = broker.partition_table().storage().context();
     broker.wal().stats().in_flight.max(logs.staged_in_flight()) >= Some(SAMPLE_INTERVAL)
         || broker.wal().pressure() == Pressure::Refusing
-        || logs.held_back() != HeldBack::Nobody
+        || logs.backpressure() != Backpressure::Off
         || logs.has_disk_at_limit()
 }
 

@@ -93,8 +93,8 @@ pub(crate) async fn sweep(
         while sweep.ends.borrow().is_empty() {
             sweep.begun.notified().await;
         }
-        let is_crowded = groups.idle_awake_count() > AWAKE_MAX;
-        shard.sleep(if is_crowded { SLOW_STEP_PAUSE } else { STEP_PAUSE }).await;
+        let is_overloaded = groups.idle_awake_count() > AWAKE_MAX;
+        shard.sleep(if is_overloaded { SLOW_STEP_PAUSE } else { STEP_PAUSE }).await;
         let image = cluster.metadata.image();
         let (round, after) = sweep.place.get();
         let some = table.after(after, GROUPS_AT_ONCE);

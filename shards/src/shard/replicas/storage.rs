@@ -101,7 +101,7 @@ impl Storage {
         let watching =
             watch(shard.clone(), wal.clone(), flusher.clone(), context.clone(), keeper.clone());
         shard.spawn(watching).detach();
-        shard.spawn(hold_back(context.clone(), wal.clone())).detach();
+        shard.spawn(apply_backpressure(context.clone(), wal.clone())).detach();
         let ages = (shard.id().0 == 0 && !more.is_empty())
             .then(|| Rc::new(Ages::of([data].into_iter().chain(&more).cloned().collect())));
         if let Some(ages) = &ages {
@@ -221,10 +221,10 @@ async fn watch(
 }
 
 /// Has producers and leaders wait, as for a full log, while too many batches wait for a round.
-async fn hold_back(context: Rc<LogContext>, wal: Wal) {
+async fn apply_backpressure(context: Rc<LogContext>, wal: Wal) {
     loop {
-        context.crowding_changes().await;
-        wal.hold_back(context.held_back());
+        context.backpressure_changes().await;
+        wal.apply_backpressure(context.backpressure());
     }
 }
 

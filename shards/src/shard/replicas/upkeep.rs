@@ -17,7 +17,7 @@ const PRODUCERS_CHECK_MIN_MS: i64 = 1_000;
 const PRODUCERS_CHECK_MAX_MS: i64 = 60_000;
 const PRODUCERS_CHECKS: i64 = 16;
 /// While a node has nearly `producers_max` producers. Clients retry a batch for two to five minutes by default.
-const CROWDED_EXPIRATION_MS: i64 = 600_000;
+const NEARLY_FULL_EXPIRATION_MS: i64 = 600_000;
 /// The number of partitions that are checked before other tasks run.
 const PARTITIONS_AT_ONCE: usize = 256;
 /// The other partitions of the shard wait meanwhile.
@@ -196,9 +196,10 @@ async fn producers(broker: Broker) {
                 break;
             }
         }
-        let (is_crowded, usual_ms) =
-            (state_limit.is_crowded(), broker.metadata().config().producer_id_expiration_ms);
-        let expiration_ms = if is_crowded { usual_ms.min(CROWDED_EXPIRATION_MS) } else { usual_ms };
+        let (is_under_pressure, usual_ms) =
+            (state_limit.is_nearly_full(), broker.metadata().config().producer_id_expiration_ms);
+        let expiration_ms =
+            if is_under_pressure { usual_ms.min(NEARLY_FULL_EXPIRATION_MS) } else { usual_ms };
         for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
             let (now, wall_ms) = (shard.now(), shard.wall_ms());
             for partition in some {

@@ -142,9 +142,9 @@ impl Checks {
     fn note_producer(&self, state_limits: &StateLimits, data: &PartitionProduceData) {
         let StateLimits { producers, aborted, .. } = state_limits;
         let Some(holder) = self.context.holder(producers.holders()) else { return };
-        let is_crowded = || [producers, aborted].iter().any(|it| it.used() >= it.max());
-        let header = header_of(data)
-            .filter(|it| it.has_producer() && (it.base_sequence == 0 || is_crowded()));
+        let is_full = || [producers, aborted].iter().any(|it| it.used() >= it.max());
+        let header =
+            header_of(data).filter(|it| it.has_producer() && (it.base_sequence == 0 || is_full()));
         header.iter().for_each(|it| producers.holders().note_producer(it.producer_id, holder));
     }
 

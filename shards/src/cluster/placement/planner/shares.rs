@@ -96,9 +96,9 @@ impl Plan<'_> {
     }
 
     pub(crate) fn relieve(&mut self, takers: &[NodeId]) {
-        let mut crowded = Vec::from_iter(self.givers().map(|(id, node)| (node.fill(0), id)));
-        crowded.sort_by(|left, right| right.0.total_cmp(&left.0));
-        for (_, from) in crowded {
+        let mut fullest = Vec::from_iter(self.givers().map(|(id, node)| (node.fill(0), id)));
+        fullest.sort_by(|left, right| right.0.total_cmp(&left.0));
+        for (_, from) in fullest {
             while !self.is_complete() && self.nodes[&from].fill(0) > FILL_URGENT {
                 let Some((place, to)) = self.relief(from, takers) else { break };
                 let percent = 100.0 * self.nodes[&from].fill(0);

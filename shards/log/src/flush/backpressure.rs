@@ -2,7 +2,7 @@
 //!
 //! Until a batch is in its segment, the partition, its Raft group and the write-ahead log each keep
 //! a record of it. For short batches these take far more than the batch. So their number starts a
-//! round too, and at the limit the shard takes no more records from clients. Leaders are held back only at twice
+//! round too, and at the limit the shard takes no more records from clients. Leaders get backpressure only at twice
 //! that, because they need far longer to go on. Only partitions that fill a block
 //! count, because no round could free the others. One per shard.
 
@@ -10,7 +10,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use rt::Notify;
-use wal::HeldBack;
+use wal::Backpressure;
 
 use crate::context::LogContext;
 
@@ -20,17 +20,17 @@ const ENTRY_BYTES: u64 = 640;
 const FREE_ENTRIES: u64 = 32;
 const LIMIT_MIN: u64 = 8192;
 
-pub(crate) struct Crowding {
+pub(crate) struct FlushBackpressure {
     entries: Cell<u64>,
     limit: u64,
     /// Notified when `entries` passes one of the two limits, in either direction.
     changed: Notify,
 }
 
-impl Crowding {
-    pub(crate) fn new(budget_bytes: u64) -> Rc<Crowding> {
+impl FlushBackpressure {
+    pub(crate) fn new(budget_bytes: u64) -> Rc<FlushBackpressure> {
         let limit = (budget_bytes / ENTRY_BYTES).max(LIMIT_MIN);
-        Rc::new(Crowding { entries: Cell::new(0), limit, changed: Notify::new() })
+        Rc::new(FlushBackpressure { entries: Cell::new(0), limit, changed: Notify::new() })
     }
 
     pub(crate) fn needs_round(&self) -> bool {
@@ -47,24 +47,24 @@ impl Crowding {
         self.entries.get() >= self.limit / 2
     }
 
-    fn held_back(&self) -> HeldBack {
+    fn backpressure(&self) -> Backpressure {
         match self.entries.get() / self.limit {
-            0 => HeldBack::Nobody,
-            1 => HeldBack::Clients,
-            _ => HeldBack::Everybody,
+            0 => Backpressure::Off,
+            1 => Backpressure::Clients,
+            _ => Backpressure::All,
         }
     }
 }
 
 /// The entries of one partition. They stop counting when it is dropped.
-pub(crate) struct Crowd {
-    all: Rc<Crowding>,
+pub(crate) struct UnflushedEntries {
+    all: Rc<FlushBackpressure>,
     entries: Cell<u64>,
 }
 
-impl Crowd {
-    pub(crate) fn of(all: &Rc<Crowding>) -> Crowd {
-        Crowd { all: Rc::clone(all), entries: Cell::new(0) }
+impl UnflushedEntries {
+    pub(crate) fn of(all: &Rc<FlushBackpressure>) -> UnflushedEntries {
+        UnflushedEntries { all: Rc::clone(all), entries: Cell::new(0) }
     }
 
     /// Those that count.
@@ -74,15 +74,15 @@ impl Crowd {
 
     pub(crate) fn set(&self, entries: u64) {
         let entries = entries.saturating_sub(FREE_ENTRIES);
-        let (all, before) = (&self.all, self.all.held_back());
+        let (all, before) = (&self.all, self.all.backpressure());
         all.entries.set(all.entries.get() - self.entries.replace(entries) + entries);
-        if all.held_back() != before {
+        if all.backpressure() != before {
             all.changed.notify_one();
         }
     }
 }
 
-impl Drop for Crowd {
+impl Drop for UnflushedEntries {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -90,12 +90,12 @@ impl Drop for Crowd {
 
 impl LogContext {
     /// Whose records the shard must not take now, because too many batches wait for a round.
-    pub fn held_back(&self) -> HeldBack {
-        self.crowding.held_back()
+    pub fn backpressure(&self) -> Backpressure {
+        self.flush_backpressure.backpressure()
     }
 
-    /// Resolves when [`Self::held_back`] may have changed. There must be only one listener.
-    pub async fn crowding_changes(&self) {
-        self.crowding.changed.notified().await;
+    /// Resolves when [`Self::backpressure`] may have changed. There must be only one listener.
+    pub async fn backpressure_changes(&self) {
+        self.flush_backpressure.changed.notified().await;
     }
 }
