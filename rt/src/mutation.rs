@@ -60,8 +60,8 @@ mutations! {
     TombstoneBeforeBackup,
     /// Local retention deletes records that no remote segment has.
     LocalLogStartAhead,
-    /// A collection overlooks the objects that a restore has brought back into use.
-    CollectAdopted,
+    /// A garbage collection overlooks the objects that a restore has brought back into use.
+    GcDeletesAdopted,
     /// A block from the bucket is served without its check.
     IgnoreBlockChecksum,
     /// A corrupt replica is deleted although too few other replicas have its records.

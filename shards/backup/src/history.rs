@@ -211,7 +211,7 @@ pub async fn append(
     if !store.create(&key, chunks.clone()).await? {
         return Err(Error::Taken(number));
     }
-    // The number is free again when its point is collected, and all are free in a bucket that was emptied.
+    // The number is free again when its point is garbage-collected, and all are free in a bucket that was emptied.
     let listed = numbers(store, before.number()).await?;
     if before.number() > 0
         && listed.first() != Some(&before.number())

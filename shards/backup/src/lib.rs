@@ -5,9 +5,9 @@
 //! broker decides what is uploaded and when. A [`Store`] and a [`Reader`] belong to one shard, and a catalog is shared.
 
 mod catalog;
-pub mod collection;
 mod error;
 pub mod format;
+pub mod garbage_collection;
 pub mod heartbeat;
 pub mod history;
 mod manifests;

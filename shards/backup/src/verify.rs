@@ -38,7 +38,7 @@ pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error
         damage.extend(reason.map(|reason| (number, Damage { records: None, reason })));
         before = point.ok().map(|(.., crc)| crc);
     }
-    // A running cluster may have collected points meanwhile.
+    // A running cluster may have garbage-collected points meanwhile.
     let oldest =
         if damage.is_empty() { 0 } else { history::newest(store, None).await?.summary.oldest };
     Ok(damage

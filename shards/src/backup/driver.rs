@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::format::{Changes, Kind, PartitionState, Quality, Reference, Summary, TopicChanges};
-use backup::{collection, history, Catalog, Error, Object, Store};
+use backup::{garbage_collection, history, Catalog, Error, Object, Store};
 use metadata::{Image, Restore, State, META_GROUP};
 use rt::{Instant, Task};
 
@@ -22,8 +22,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const QUICK_RETRIES: u32 = 10;
 /// Garbage is collected six times within the history, but at least this often, and soon after a start.
-const COLLECTION_INTERVAL: Duration = Duration::from_secs(4 * 3600);
-const FIRST_COLLECTION: Duration = Duration::from_secs(600);
+const GC_INTERVAL: Duration = Duration::from_secs(4 * 3600);
+const FIRST_GC_DELAY: Duration = Duration::from_secs(600);
 
 struct Driver<'a> {
     broker: &'a Broker,
@@ -36,8 +36,8 @@ struct Driver<'a> {
     metadata: Option<(u64, Reference)>,
     /// The point that the next one is to name as the oldest.
     oldest: Option<u64>,
-    collect_at: Instant,
-    collection: Option<Task<()>>,
+    next_gc_at: Instant,
+    gc_task: Option<Task<()>>,
     /// As of the beginning of the turn.
     mark: Mark,
 }
@@ -45,9 +45,9 @@ struct Driver<'a> {
 /// Runs for as long as shard 0 lives.
 pub(super) async fn run(broker: Broker) {
     let (Some(bucket), shard) = (broker.bucket(), broker.shard()) else { return };
-    let collect_at =
-        shard.now() + FIRST_COLLECTION.min(broker.metadata().config().backup_history / 6);
-    let (broker, metadata, oldest, collection) = (&broker, None, None, None);
+    let next_gc_at =
+        shard.now() + FIRST_GC_DELAY.min(broker.metadata().config().backup_history / 6);
+    let (broker, metadata, oldest, gc_task) = (&broker, None, None, None);
     let mut driver = Driver {
         broker,
         bucket,
@@ -55,8 +55,8 @@ pub(super) async fn run(broker: Broker) {
         is_in_doubt: true,
         metadata,
         oldest,
-        collect_at,
-        collection,
+        next_gc_at,
+        gc_task,
         mark: None,
     };
     let (mut due, mut failures, mut known) = (shard.now(), 0, None);
@@ -142,7 +142,7 @@ impl Driver<'_> {
             None => is_own,
         };
         if !may_write {
-            self.collection = self.collection.take().filter(|_| is_own);
+            self.gc_task = self.gc_task.take().filter(|_| is_own);
             return Ok(true);
         }
         if is_own && self.mark.is_none() && catalog.summary.term > term(broker) {
@@ -180,7 +180,7 @@ impl Driver<'_> {
         self.is_in_doubt = false;
         // The old cluster's history applies only once the restore has brought back its settings.
         if whole.is_none() {
-            self.collect(&catalog, &next).await;
+            self.collect_garbage(&catalog, &next).await;
         }
         Ok(next.summary.quality != Quality::Inconsistent)
     }
@@ -326,8 +326,8 @@ impl Driver<'_> {
         self.append(catalog, (summary, changes), true).await
     }
 
-    /// Begins a collection if `next` names a new oldest point, or else finds one if that is due.
-    async fn collect(&mut self, before: &Catalog, next: &Arc<Catalog>) {
+    /// Begins a garbage collection if `next` names a new oldest point, or else finds one if that is due.
+    async fn collect_garbage(&mut self, before: &Catalog, next: &Arc<Catalog>) {
         let (shard, store, history) = (
             self.broker.shard(),
             self.bucket.store().clone(),
@@ -335,8 +335,8 @@ impl Driver<'_> {
         );
         if next.summary.oldest > before.summary.oldest {
             let next = next.clone();
-            self.collection = Some(shard.spawn(async move {
-                match collection::collect(&store, &next).await {
+            self.gc_task = Some(shard.spawn(async move {
+                match garbage_collection::collect_garbage(&store, &next).await {
                     Ok(count) => {
                         tracing::info!("{count} objects that the history does not need are deleted")
                     }
@@ -345,12 +345,12 @@ impl Driver<'_> {
                     ),
                 }
             }));
-        } else if self.collect_at <= shard.now()
+        } else if self.next_gc_at <= shard.now()
             && self.broker.nodes().clock_ahead_ms(shard).is_none()
         {
-            self.collect_at = shard.now() + COLLECTION_INTERVAL.min(history / 6);
-            if self.collection.as_ref().is_none_or(Task::is_finished) {
-                let oldest = collection::horizon(&store, &next.summary, history).await;
+            self.next_gc_at = shard.now() + GC_INTERVAL.min(history / 6);
+            if self.gc_task.as_ref().is_none_or(Task::is_finished) {
+                let oldest = garbage_collection::horizon(&store, &next.summary, history).await;
                 self.oldest = oldest
                     .inspect_err(|error| tracing::warn!("the history cannot be shortened: {error}"))
                     .unwrap_or(None);

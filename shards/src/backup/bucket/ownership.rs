@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::format::{Changes, Summary};
-use backup::{collection, history, Catalog, Error, Store};
+use backup::{garbage_collection, history, Catalog, Error, Store};
 use metadata::{BackupMark, Command, OWNERSHIP_LEVEL};
 use rt::Mutation;
 
@@ -57,7 +57,7 @@ pub(super) async fn judge(
 ) -> Result<Ownership, Error> {
     let ownership = by_points(broker, bucket, newest, before).await?;
     let begins = ownership == Ownership::Own && newest.number() == 0;
-    if begins && collection::has_objects(bucket.store()).await? {
+    if begins && garbage_collection::has_objects(bucket.store()).await? {
         // The backup may have begun meanwhile.
         let has_points = !history::numbers(bucket.store(), 0).await?.is_empty();
         let later = Error::Unavailable("restore points are being added".to_owned());

@@ -182,7 +182,7 @@ impl Upload<'_> {
         let mut manifest = self.manifest(job, true).await?;
         manifest.segments.retain(|entry| entry.base < local);
         if let Some(last) = manifest.segments.last().filter(|last| last.end < local) {
-            // While no point is consistent, the remote segments of the missing records are not collected.
+            // While no point is consistent, the remote segments of the missing records are not garbage-collected.
             return Err(Failure::Local(format!(
                 "this backup lacks its records from offset {} to {local}: if the prefix has changed, set the old one \
                  again. Otherwise restore them from an earlier point with --point, --topic and --as, and only then give \

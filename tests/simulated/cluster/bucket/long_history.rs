@@ -15,7 +15,7 @@ fn nodes_that_have_waited_for_a_restore_keep_the_old_history() {
     let new = Plan { seed: 2, interval: HOUR, sets_history: false, ..old.plan }.start(&old.bucket);
     let cluster = &new.stage.cluster;
     cluster.sim.jump_wall_clock(cluster.node(1), 3 * 24 * HOUR.as_millis() as i64);
-    // The first collection is due after ten minutes.
+    // The first garbage collection is due after ten minutes.
     new.wait(610);
     new.order("take_over=true").unwrap();
     new.await_restore();

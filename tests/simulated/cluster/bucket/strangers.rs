@@ -42,7 +42,7 @@ fn an_old_cluster_that_goes_on_changes_nothing_after_a_take_over() {
     new.await_restore();
     assert_eq!(new.write_one(), 1);
     new.wait(200);
-    // For the old one, no time has passed, and the point that it would write next is collected by now.
+    // For the old one, no time has passed, and the point that it would write next is garbage-collected by now.
     let before = new.bucket.objects();
     assert!(points(&new.bucket)[0].number > 30);
     old.write_one();

@@ -229,8 +229,8 @@ fn a_deleted_topic_comes_back_and_nothing_is_left_of_it_in_the_end() {
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_collect_adopted() {
-    let mutation = Mutation::CollectAdopted;
+fn mutation_gc_deletes_adopted() {
+    let mutation = Mutation::GcDeletesAdopted;
     assert_revealed(mutation, 8, &["DAMAGED"], |seed| undelete(seed, Some(mutation)).map(drop));
 }
 

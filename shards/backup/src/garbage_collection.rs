@@ -18,7 +18,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(1800);
 const MANIFESTS_AT_ONCE: usize = 4;
 const COLLECTED: [Kind; 4] = [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::Metadata];
 
-/// Whether the prefix has anything that a collection could delete, apart from points.
+/// Whether the prefix has anything that a garbage collection could delete, apart from points.
 pub async fn has_objects(store: &Store) -> Result<bool, Error> {
     let is_object = |name: &str| Reference::parse_name(name).is_some();
     let first = |kind: Kind| store.list_until(kind.directory(), "", history::LONG_LIST, is_object);
@@ -52,10 +52,10 @@ pub async fn horizon(
 }
 
 /// Returns the number of deleted objects. It can be stopped at any moment.
-pub async fn collect(store: &Store, newest: &Catalog) -> Result<usize, Error> {
+pub async fn collect_garbage(store: &Store, newest: &Catalog) -> Result<usize, Error> {
     let (oldest, mut needed) = (newest.summary.oldest, BTreeSet::new());
     let adoptions =
-        newest.adoptions.iter().filter(|_| !store.shard().is_mutated(Mutation::CollectAdopted));
+        newest.adoptions.iter().filter(|_| !store.shard().is_mutated(Mutation::GcDeletesAdopted));
     for number in adoptions.chain([&oldest]) {
         mark(store, &history::load(store, *number).await?, &mut needed).await?;
     }
