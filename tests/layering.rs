@@ -445,7 +445,7 @@ const STORAGE_TIMERS: &[(&str, &[&str])] = &[
     ("wal/src/writer.rs", &["deadline"]),
     ("shards/log/src/flush/segment_flush.rs", &["FULL_DISK_PAUSE", "due"]),
     ("shards/src/shard/replicas/compaction.rs", &["due()"]),
-    ("shards/src/shard/replicas/scan.rs", &["FIRST_PAUSE", "(took * PAUSE_FACTOR)"]),
+    ("shards/src/shard/replicas/scrub.rs", &["FIRST_PAUSE", "(took * PAUSE_FACTOR)"]),
     // Periodic checks and timeouts.
     ("shards/log/src/directory_move/mod.rs", &["QUIESCE_TIMEOUT"]),
     ("shards/log/src/flush/lanes.rs", &["HANGS_AFTER"]),

@@ -154,7 +154,7 @@ fn replication(broker: &Broker, samples: &mut Samples) {
     let help = "Times that a follower refused a corrupt record batch from its leader.";
     add("chronik_raft_refused_batches_total", help, None, broker.groups().refused_entries());
     let help = "Segment bytes verified by background scrubbing.";
-    add("chronik_scan_bytes_total", help, None, broker.stats().scanned_bytes());
+    add("chronik_scan_bytes_total", help, None, broker.stats().scrubbed_bytes());
     for (purpose, traffic) in &stats.traffic {
         let label = Some(("purpose", *purpose));
         let help = "Bytes received from other nodes, by connection purpose.";

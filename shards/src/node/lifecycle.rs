@@ -43,7 +43,7 @@ use crate::shard::pools::Pools;
 use crate::shard::replicas::follower_reads;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
-use crate::shard::replicas::{scan, synced};
+use crate::shard::replicas::{scrub, synced};
 use crate::shard::router::{Message, Router};
 use crate::shard::{disk_failure, expiries, Broker, META_SHARD};
 
@@ -174,7 +174,7 @@ fn start_tasks(broker: &Broker) {
         start_shard_tasks(broker);
     }
     if broker.options().healing.scan_bytes_per_second > 0 {
-        shard.spawn(scan::follow(broker.clone())).detach();
+        shard.spawn(scrub::follow(broker.clone())).detach();
     }
     if shard.id().0 == 0 {
         shard.spawn(crate::shard::replicas::set_aside::follow_kept_files(broker.clone())).detach();

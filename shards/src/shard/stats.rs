@@ -36,7 +36,7 @@ pub struct Stats {
     bytes_out: Cell<u64>,
     elections_won: Cell<u64>,
     refills: Cell<u64>,
-    scanned_bytes: Cell<u64>,
+    scrubbed_bytes: Cell<u64>,
     over_total_max: Cell<u64>,
     over_address_max: Cell<u64>,
     blocked_compactions: Cell<(usize, usize)>,
@@ -59,7 +59,7 @@ impl Default for Stats {
             bytes_out: Cell::default(),
             elections_won: Cell::default(),
             refills: Cell::default(),
-            scanned_bytes: Cell::default(),
+            scrubbed_bytes: Cell::default(),
             over_total_max: Cell::default(),
             over_address_max: Cell::default(),
             blocked_compactions: Cell::default(),
@@ -104,13 +104,13 @@ impl Stats {
         self.refills.get()
     }
 
-    /// The scan for damage has found so many bytes to be whole.
-    pub(crate) fn count_scanned(&self, bytes: u64) {
-        self.scanned_bytes.set(self.scanned_bytes.get() + bytes);
+    /// The scrub has found so many bytes to be whole.
+    pub(crate) fn count_scrubbed(&self, bytes: u64) {
+        self.scrubbed_bytes.set(self.scrubbed_bytes.get() + bytes);
     }
 
-    pub fn scanned_bytes(&self) -> u64 {
-        self.scanned_bytes.get()
+    pub fn scrubbed_bytes(&self) -> u64 {
+        self.scrubbed_bytes.get()
     }
 
     /// The cleaner has looked at all partitions: the number in which it has failed, and the number

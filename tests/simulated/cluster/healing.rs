@@ -215,7 +215,7 @@ fn a_partition_with_a_majority_is_not_recovered() {
     });
 }
 
-/// Nobody reads the records, so only the scan can find the damage. Node 1 leads.
+/// Nobody reads the records, so only the scrub can find the damage. Node 1 leads.
 #[test]
 fn a_damaged_replica_is_found_and_refilled() {
     for (on, sorted, damaged) in

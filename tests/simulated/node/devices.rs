@@ -141,7 +141,7 @@ fn starved(mutation: Option<Mutation>) -> Vec<&'static str> {
         [
             node.broker.wal().stats().recycled_files,
             stats.compaction_passes,
-            node.broker.stats().scanned_bytes(),
+            node.broker.stats().scrubbed_bytes(),
         ]
     };
     let before = progress();

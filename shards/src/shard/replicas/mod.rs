@@ -9,7 +9,7 @@ pub(crate) mod partition_table;
 pub mod placement;
 pub(crate) mod producer_calls;
 pub(crate) mod proof;
-pub(crate) mod scan;
+pub(crate) mod scrub;
 pub(crate) mod set_aside;
 pub(crate) mod source;
 pub mod storage;

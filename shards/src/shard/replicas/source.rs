@@ -7,7 +7,7 @@ use metadata::NodeId;
 use replication::Place;
 use wal::{GroupId, Owner, ReplicaId};
 
-use super::scan::scan;
+use super::scrub::scrub;
 use crate::partition::Verification;
 use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
@@ -49,7 +49,7 @@ pub(crate) fn respond(broker: &Broker, Owner { group, replica }: Owner) -> Optio
         partition.borrow_mut().verification = Verification::Running;
         let (shard, broker) = (broker.shard(), broker.clone());
         let verifying = async move {
-            let is_whole = scan(&broker, &partition, u64::MAX).await;
+            let is_whole = scrub(&broker, &partition, u64::MAX).await;
             let end = broker.shard().now();
             let until = end + end.saturating_since(now) + VALID_FOR;
             let passed = is_whole.then_some(Verification::Passed(until));

@@ -8,6 +8,9 @@ use rt::throttle;
 use crate::partition::PartitionRef;
 use crate::shard::Broker;
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::shard::replicas::scan";
+
 /// What is read at a time.
 const STEP_BYTES: u64 = 256 << 10;
 /// What a step counts for at least, since it opens a file.
@@ -36,7 +39,7 @@ pub(crate) async fn follow(broker: Broker) {
         let first = shard.wall_ms().unsigned_abs() as usize % groups.len().max(1);
         groups.rotate_left(first);
         for partition in groups.into_iter().filter_map(|group| broker.partition(group)) {
-            scan(&broker, &partition, rate).await;
+            scrub(&broker, &partition, rate).await;
             shard.yield_now().await;
         }
         let took = shard.now().saturating_since(began);
@@ -45,7 +48,11 @@ pub(crate) async fn follow(broker: Broker) {
 }
 
 /// Returns whether all segments of a partition were read without a fault.
-pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, bytes_per_second: u64) -> bool {
+pub(super) async fn scrub(
+    broker: &Broker,
+    partition: &PartitionRef,
+    bytes_per_second: u64,
+) -> bool {
     let (mut from, end) = (Offset(0), Offset(partition.borrow().high_watermark()));
     let (shard, log) = (broker.shard(), partition.borrow().log().clone());
     // A snapshot may replace the log meanwhile.
@@ -53,7 +60,7 @@ pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, bytes_per_se
         let partition = partition.borrow();
         partition.failure().is_none() && !partition.is_deleted() && partition.log().is_same(&log)
     };
-    // Producers may be faster than the scan.
+    // Producers may be faster than the scrub.
     while from < end {
         if broker.shutdown().has_begun() || !is_current() {
             return false;
@@ -71,13 +78,13 @@ pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, bytes_per_se
                 return false;
             }
             Err(ReadError::Io(error)) => {
-                tracing::warn!("the scan for damage cannot read a segment: {error}");
+                tracing::warn!(target: LOG_TARGET, "the scan for damage cannot read a segment: {error}");
                 return false;
             }
             Err(_) => return false,
         };
         from = next;
-        broker.stats().count_scanned(bytes);
+        broker.stats().count_scrubbed(bytes);
         throttle(shard, began, bytes.max(STEP_MIN_BYTES), bytes_per_second).await;
     }
     true
