@@ -53,7 +53,7 @@ mutations! {
     /// The last stable offset passes open transactions.
     StableOffsetAhead,
     /// A compacted segment replaces the old ones before it is synced.
-    SwapBeforeSync,
+    SegmentSwapBeforeSync,
     /// Transactions commit while the ends of partitions are noted for a point.
     CommitDuringCut,
     /// A tombstone gets its delete horizon before a remote segment has it.

@@ -1,7 +1,7 @@
 //! What an operator's repair does to the segments of a partition: the broker is stopped.
 //!
 //! [`LogSurvey::take`] reads every batch, and changes nothing except that it completes an
-//! interrupted swap of compaction. [`LogSurvey::repair`] makes damaged
+//! interrupted segment swap. [`LogSurvey::repair`] makes damaged
 //! segments whole, with placeholders for lost records ([`placeholder`]), and closes the one that was
 //! being written where that is asked for; the caller then writes the checkpoint that it gives. On one
 //! shard, with nobody else in the directory.

@@ -400,7 +400,7 @@ impl LogState {
     }
 
     /// A copy has replaced the closed segments with its offsets.
-    pub(crate) fn swap(&mut self, copy: ClosedSegment, compacted: Compacted) {
+    pub(crate) fn swap_segments(&mut self, copy: ClosedSegment, compacted: Compacted) {
         let before = |offset| self.closed.partition_point(|segment| segment.base_offset < offset);
         let replaced = before(copy.base_offset)..before(copy.next_offset);
         self.tail.drain(..self.tail.partition_point(|batch| batch.base_offset < copy.next_offset));

@@ -13,7 +13,7 @@ use bytes::{Bytes, BytesMut};
 use net::batch::{Batch, BatchError, BatchHeader};
 use wal::{Index, Term};
 
-use super::compaction::{swap, Compacted, Pace, SegmentWriter, Space};
+use super::compaction::{swap_segments, Compacted, Pace, SegmentWriter, Space};
 use super::epochs::{EpochList, EpochStart};
 use super::partition::{PartitionInner, PartitionLog, Strays};
 use super::read::{ReadError, ReadRequest};
@@ -83,11 +83,11 @@ impl PartitionLog {
     }
 
     /// Bytes of the batches before the entries: from the batch with offset `from`, without its first
-    /// `skip` bytes. `None` if the log has changed since it had this number of swaps.
+    /// `skip` bytes. `None` if the log has changed since it had this number of segment swaps.
     /// It returns about `max_bytes`.
     pub async fn read_old(
         &self,
-        swaps: u64,
+        segment_swaps: u64,
         from: Offset,
         skip: usize,
         max_bytes: u64,
@@ -103,7 +103,7 @@ impl PartitionLog {
             };
         }
         bytes.truncate(skip.saturating_add(CHUNK_MAX_BYTES as usize));
-        let is_same = self.compacted().swaps == swaps && skip <= bytes.len();
+        let is_same = self.compacted().segment_swaps == segment_swaps && skip <= bytes.len();
         Ok(is_same.then(|| Bytes::from(bytes).slice(skip..)))
     }
 
@@ -215,7 +215,7 @@ impl PartitionLog {
             return Err(no_room(beginning));
         }
         let (next, end) = (beginning.log_start, beginning.offset);
-        // Even if there are none: a later swap would have removed aborted transactions from the producers.
+        // Even if there are none: a later segment swap would have removed aborted transactions from the producers.
         let rest = old(next, 0).await.map_err(io::Error::other)?;
         let mut source = Source { old, next, end, rest, is_first: true };
         let (mut batch, mut pace) = (source.next().await?, Pace::new(context, limits.bytes_per_s));
@@ -238,7 +238,7 @@ impl PartitionLog {
                 batch = source.next().await?;
             }
             let segment = writer.finish(Ok(()), context.shard.wall_ms()).await?;
-            swap(log, segment, beginning.compacted).await?;
+            swap_segments(log, segment, beginning.compacted).await?;
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ pub trait Replicas {
     fn old_batches(
         &self,
         of: Owner,
-        swaps: u64,
+        segment_swaps: u64,
         from: Offset,
         skip: usize,
     ) -> Local<'static, Result<Bytes, String>>;
@@ -183,7 +183,7 @@ impl Archive for LogArchive {
             let producers = successors.fetch_producers(of, index).await?;
             let changes = |after, bytes_max| changes(&producers, after, bytes_max);
             let old = |from, skip| {
-                successors.replicas.old_batches(of, beginning.compacted.swaps, from, skip)
+                successors.replicas.old_batches(of, beginning.compacted.segment_swaps, from, skip)
             };
             let limits = successors.replicas.copy_limits();
             let made = log.succeed(&beginning, term, &changes, &old, limits).await;
@@ -223,7 +223,7 @@ pub(crate) fn changes(
 }
 
 /// The manifest of an offer, little-endian: offset i64, then a list of { epoch i32, its start i64 },
-/// log start i64, and of compaction: swaps u64, clean offset i64, delete horizon i64, first batch
+/// log start i64, and of compaction: segment swaps u64, clean offset i64, delete horizon i64, first batch
 /// without one i64, bytes before the entries u64. The remote start i64 follows only if there is one.
 fn encode(beginning: &Beginning) -> Bytes {
     let Beginning { offset, epochs, log_start, old_bytes, compacted, .. } = beginning;
@@ -233,8 +233,8 @@ fn encode(beginning: &Beginning) -> Bytes {
         bytes.extend_from_slice(&epoch.to_le_bytes());
         bytes.extend_from_slice(&start.0.to_le_bytes());
     }
-    let Compacted { swaps, clean, horizon_ms, without_horizon, .. } = *compacted;
-    let numbers = [log_start.0, swaps as i64, clean.0, horizon_ms, without_horizon.0];
+    let Compacted { segment_swaps, clean, horizon_ms, without_horizon, .. } = *compacted;
+    let numbers = [log_start.0, segment_swaps as i64, clean.0, horizon_ms, without_horizon.0];
     bytes.extend(numbers.into_iter().flat_map(i64::to_le_bytes));
     bytes.extend_from_slice(&old_bytes.to_le_bytes());
     bytes.extend(beginning.remote_start.iter().flat_map(|start| start.0.to_le_bytes()));
@@ -250,7 +250,7 @@ fn decode(index: Index, manifest: &[u8]) -> Result<Beginning, FieldError> {
     })?;
     let log_start = Offset(fields.i64()?);
     let compacted = Compacted {
-        swaps: fields.u64()?,
+        segment_swaps: fields.u64()?,
         clean: Offset(fields.i64()?),
         horizon_ms: fields.i64()?,
         without_horizon: Offset(fields.i64()?),
@@ -289,7 +289,7 @@ mod tests {
             remote_start: Some(Offset(2)),
             old_bytes: 700,
             compacted: Compacted {
-                swaps: 2,
+                segment_swaps: 2,
                 clean: Offset(6),
                 horizon_ms: 3,
                 without_horizon: Offset(4),

@@ -96,7 +96,7 @@ impl Replicas for Others {
     fn old_batches(
         &self,
         of: Owner,
-        swaps: u64,
+        segment_swaps: u64,
         from: log::Offset,
         skip: usize,
     ) -> log::Local<'static, Result<bytes::Bytes, String>> {
@@ -104,7 +104,7 @@ impl Replicas for Others {
         Box::pin(async move {
             let log = partition.ok_or("its node is down")?.borrow().log().clone();
             Ok(log
-                .read_old(swaps, from, skip, 1 << 20)
+                .read_old(segment_swaps, from, skip, 1 << 20)
                 .await
                 .unwrap()
                 .ok_or("its log has changed")?)

@@ -531,8 +531,8 @@ fn mutation_stable_offset_ahead() {
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_swap_before_sync() {
-    let mutation = Mutation::SwapBeforeSync;
+fn mutation_segment_swap_before_sync() {
+    let mutation = Mutation::SegmentSwapBeforeSync;
     assert_revealed(mutation, 10, &["STUCK"], |seed| {
         interrupt_compaction(seed, None).unwrap();
         interrupt_compaction(seed, Some(mutation)).map(drop)

@@ -2,8 +2,8 @@
 //!
 //! A *pass* reads the dirty part of the log into a map of keys (`key_map`) until that is full. Then
 //! it copies the closed segments up to there without the records that `filter` removes (`writer`),
-//! and replaces them (`swap`). Small neighbours become one segment, and an earlier copy in which
-//! nothing changes stays as it is. A pass may end after any swap.
+//! and replaces them (`segment_swap`). Small neighbours become one segment, and an earlier copy in which
+//! nothing changes stays as it is. A pass may end after any segment swap.
 //!
 //! Each replica compacts its own log. A copy does not hold Raft entries any more, so the start of
 //! the entries moves past it, and a replica that lacks such entries gets a snapshot (`successor`).
@@ -12,9 +12,9 @@
 mod filter;
 mod key_map;
 mod pace;
+mod segment_swap;
 mod space;
 mod steps;
-mod swap;
 mod writer;
 
 use std::io;
@@ -37,9 +37,9 @@ use key_map::KeyMap;
 
 pub use filter::{AbortedTransaction, Transactions};
 pub(crate) use pace::Pace;
+pub use segment_swap::Compacted;
+pub(crate) use segment_swap::{recover, swap_segments, READERS_MAX};
 pub(crate) use space::Space;
-pub use swap::Compacted;
-pub(crate) use swap::{recover, swap, READERS_MAX};
 pub(crate) use writer::SegmentWriter;
 
 /// A topic's settings of compaction.
@@ -276,7 +276,7 @@ impl Pass<'_> {
             match segment {
                 Some(segment) => {
                     let replaced = self.open(neighbours).await;
-                    swap(self.log, segment, next).await?;
+                    swap_segments(self.log, segment, next).await?;
                     // Only now, because a power cut could have brought a shortened file back.
                     for file in replaced {
                         reclaim::shorten(&self.log.context.shard, self.ledger, &file).await;
@@ -293,7 +293,7 @@ impl Pass<'_> {
         self.ledger.compaction_debt(self.pace.lateness())
     }
 
-    /// Opens some of the files that a swap will replace, so that it does not free them at once.
+    /// Opens some of the files that a segment swap will replace, so that it does not free them at once.
     async fn open(&self, sources: &[Source]) -> Vec<rt::File> {
         let mut files = Vec::new();
         for (part, _) in sources.iter().take(reclaim::FILES_MAX as usize) {

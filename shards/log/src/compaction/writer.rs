@@ -12,8 +12,8 @@ use rt::disk::{Disk, Work};
 use rt::{Buf, File, FileOptions, Mutation};
 use wal::{Index, Term};
 
+use super::segment_swap::{discard, temporary_name};
 use super::steps::on_thread;
-use super::swap::{discard, temporary_name};
 use crate::checkpoint::BLOCK;
 use crate::partition::PartitionInner;
 use crate::read::ReadError;
@@ -116,7 +116,7 @@ impl SegmentWriter<'_> {
         self.buffer.resize_zeroed(self.buffer.len().next_multiple_of(BLOCK as usize));
         let (file, log) = (self.write().await?, self.log);
         file.set_len(length).await?;
-        if !log.context.shard.is_mutated(Mutation::SwapBeforeSync) {
+        if !log.context.shard.is_mutated(Mutation::SegmentSwapBeforeSync) {
             file.sync().await?;
         }
         let (first, last, position) = self.ends.expect("a segment has a batch");
@@ -208,6 +208,6 @@ impl SegmentWriter<'_> {
     }
 
     fn name(&self, kind: FileKind) -> String {
-        temporary_name(self.log.state.borrow().compacted.swaps + 1, kind)
+        temporary_name(self.log.state.borrow().compacted.segment_swaps + 1, kind)
     }
 }

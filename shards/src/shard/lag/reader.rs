@@ -43,7 +43,7 @@ struct Key {
     group: GroupId,
     from: i64,
     /// Compaction and an unclean recovery change what follows an offset.
-    swaps: u64,
+    segment_swaps: u64,
     leader_epoch: i32,
 }
 
@@ -98,7 +98,7 @@ impl Reader<'_> {
             let key = Key {
                 group: it.identity().owner.group,
                 from: committed.max(it.log_start()),
-                swaps: it.log().compacted().swaps,
+                segment_swaps: it.log().compacted().segment_swaps,
                 leader_epoch: it.leader_epoch(),
             };
             (key, it.last_stable_offset(), it.high_watermark())
@@ -151,10 +151,10 @@ impl Reader<'_> {
         {
             return Err(NoAge::Unknown);
         }
-        let swaps = log.compacted().swaps;
+        let segment_swaps = log.compacted().segment_swaps;
         let read = self.broker.shard().timeout(READ_TIMEOUT, log.read(request)).await;
         // Retention and compaction also forget which of their records were aborted.
-        if request.from < log.log_start() || swaps != log.compacted().swaps {
+        if request.from < log.log_start() || segment_swaps != log.compacted().segment_swaps {
             return Err(NoAge::Deferred);
         }
         let response = read.map_err(|_| NoAge::Deferred)?.map_err(|_| NoAge::Unknown)?;

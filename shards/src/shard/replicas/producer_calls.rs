@@ -34,12 +34,12 @@ const THROTTLED_CHUNK_MIN_BYTES: u64 = 32 << 10;
 
 pub(crate) struct BatchesRequest {
     of: Owner,
-    swaps: u64,
+    segment_swaps: u64,
     from: Offset,
     skip_bytes: u64,
 }
 
-crate::wire_struct!(BatchesRequest { of, swaps, from, skip_bytes });
+crate::wire_struct!(BatchesRequest { of, segment_swaps, from, skip_bytes });
 
 /// The replicas of this shard's partitions on other nodes. Partitions keep it, so it must not hold the
 /// broker, which keeps the partitions.
@@ -108,11 +108,11 @@ impl Replicas for OtherReplicas {
     fn old_batches(
         &self,
         of: Owner,
-        swaps: u64,
+        segment_swaps: u64,
         from: Offset,
         skip: usize,
     ) -> Local<'static, Result<Bytes, String>> {
-        self.ask(of, &BATCHES, BatchesRequest { of, swaps, from, skip_bytes: skip as u64 })
+        self.ask(of, &BATCHES, BatchesRequest { of, segment_swaps, from, skip_bytes: skip as u64 })
     }
 }
 
@@ -130,14 +130,15 @@ pub(crate) fn read_producers(broker: &Broker, of: Owner, after: Index) -> Option
 
 /// Responds to another node.
 pub(crate) async fn read_batches(broker: &Broker, request: BatchesRequest) -> Option<Bytes> {
-    let BatchesRequest { of, swaps, from, skip_bytes } = request;
+    let BatchesRequest { of, segment_swaps, from, skip_bytes } = request;
     let skip = skip_bytes as usize;
     let partition = running(broker, of)?;
     let log = partition.borrow().log().clone();
     let group = log.identity().owner.group;
     partition.borrow_mut().snapshot_asked_at = Some(broker.shard().now());
     let allowed = allowed_bytes(broker, group).await;
-    let read = log.read_old(swaps, from, skip, allowed.min(broker.timings().chunk_bytes)).await;
+    let read =
+        log.read_old(segment_swaps, from, skip, allowed.min(broker.timings().chunk_bytes)).await;
     let mut chunk = read.unwrap_or_else(|error| {
         partition.borrow_mut().note_unreadable(&error);
         let_another_send(broker, &partition);
@@ -210,7 +211,7 @@ mod tests {
             .assert_bytes(&(of, Index(9)), "0700000000000000 0200000000000000 0900000000000000");
         let changes = Changes { bytes: vec![1, 2, 3], up_to: Index(77), complete: true };
         PRODUCERS.response.assert_bytes(&changes, "4d00000000000000 01 010203");
-        let request = BatchesRequest { of, swaps: 3, from: Offset(4), skip_bytes: 5 };
+        let request = BatchesRequest { of, segment_swaps: 3, from: Offset(4), skip_bytes: 5 };
         BATCHES.request.assert_bytes(
             &request,
             "0700000000000000 0200000000000000 0300000000000000 0400000000000000 \

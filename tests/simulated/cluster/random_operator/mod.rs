@@ -470,7 +470,7 @@ fn a_bystander_is_served_beside_its_neighbours() {
     });
 }
 
-/// A follower may install a snapshot while its slow disk delays a swap of compaction.
+/// A follower may install a snapshot while its slow disk delays a segment swap.
 #[test]
 fn a_node_survives_the_removal_of_a_log_that_it_is_compacting() {
     for seed in 10..13 {

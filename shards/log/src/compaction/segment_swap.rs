@@ -1,7 +1,7 @@
 //! Replaces closed segments with their copy, atomically also across a crash. FORMAT.md section 7.
 //!
-//! 1. The copy is durable under temporary names, which contain the number of the swap.
-//! 2. The file `compaction` is replaced with one that has this number. That decides the swap.
+//! 1. The copy is durable under temporary names, which contain the number of the segment swap.
+//! 2. The file `compaction` is replaced with one that has this number. That decides the segment swap.
 //! 3. The copy gets the names of the first old segment, and the other ones are removed.
 //!
 //! A start repeats step 3, and removes a copy for which step 2 is missing. Belongs to one shard.
@@ -23,17 +23,20 @@ use crate::store::files::{existing, file_name, parse_name, FileKind};
 use crate::syncs::is_full;
 use crate::types::{Offset, PartitionIdentity};
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_log::compaction::swap";
+
 const FILE_NAME: &str = "compaction";
 const MAGIC: u32 = u32::from_le_bytes(*b"CKCP");
 const VERSION: u16 = 2;
-/// The permits of `PartitionInner::readers`: a reader takes one, and a swap takes all.
+/// The permits of `PartitionInner::readers`: a reader takes one, and a segment swap takes all.
 pub(crate) const READERS_MAX: u64 = 1 << 32;
 
 /// How far a log is compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Compacted {
-    /// The number of the last swap. While it stays the same, no batch of the log changes.
-    pub swaps: u64,
+    /// The number of the last segment swap. While it stays the same, no batch of the log changes.
+    pub segment_swaps: u64,
     /// Below this offset each key has one record at most, and none is aborted.
     pub clean: Offset,
     /// The earliest delete horizon below `clean`; `i64::MAX` for none.
@@ -48,14 +51,14 @@ pub struct Compacted {
 impl Compacted {
     /// The state of a log that was never compacted.
     pub const NEVER: Compacted = Compacted {
-        swaps: 0,
+        segment_swaps: 0,
         clean: Offset(0),
         horizon_ms: i64::MAX,
         without_horizon: Offset(i64::MAX),
         entries_start: (Index(0), Offset(0)),
     };
 
-    /// `copy` is the base offset of the last swap's segment.
+    /// `copy` is the base offset of the last segment swap's segment.
     fn encode(&self, identity: &PartitionIdentity, copy: Offset) -> Vec<u8> {
         let mut out = [
             &MAGIC.to_le_bytes()[..],
@@ -63,7 +66,7 @@ impl Compacted {
             &[0; 2],
             &identity.topic,
             &identity.partition.to_le_bytes(),
-            &self.swaps.to_le_bytes(),
+            &self.segment_swaps.to_le_bytes(),
             &self.clean.0.to_le_bytes(),
             &self.horizon_ms.to_le_bytes(),
             &self.without_horizon.0.to_le_bytes(),
@@ -82,7 +85,7 @@ impl Compacted {
     ) -> Result<(Compacted, Offset), FormatError> {
         let (_, mut fields) = preamble(bytes, MAGIC, VERSION, Some(identity))?;
         let compacted = Compacted {
-            swaps: fields.u64()?,
+            segment_swaps: fields.u64()?,
             clean: Offset(fields.i64()?),
             horizon_ms: fields.i64()?,
             without_horizon: Offset(fields.i64()?),
@@ -92,13 +95,13 @@ impl Compacted {
     }
 }
 
-pub(super) fn temporary_name(swap: u64, kind: FileKind) -> String {
-    format!("{swap}{}.copy", kind.suffix())
+pub(super) fn temporary_name(swap_number: u64, kind: FileKind) -> String {
+    format!("{swap_number}{}.copy", kind.suffix())
 }
 
 /// Puts the segment of a `SegmentWriter` in the place of those that have its offsets. `next` is the
-/// state after that, except for the number of swaps.
-pub(crate) async fn swap(
+/// state after that, except for the number of segment swaps.
+pub(crate) async fn swap_segments(
     log: &PartitionInner,
     segment: ClosedSegment,
     next: Compacted,
@@ -111,7 +114,7 @@ pub(crate) async fn swap(
         return Err(ReadError::Removed);
     }
     let dir = context.files.dir(&log.identity).await?;
-    let next = Compacted { swaps: log.state.borrow().compacted.swaps + 1, ..next };
+    let next = Compacted { segment_swaps: log.state.borrow().compacted.segment_swaps + 1, ..next };
     let decision = next.encode(&log.identity, base);
     let finished = match dir.replace(FILE_NAME, &decision).await {
         Ok(()) => finish(log, &dir, segment, next).await,
@@ -126,7 +129,7 @@ pub(crate) async fn swap(
         let is_replaced = log.removed.replace(true) && error.kind() == io::ErrorKind::NotFound;
         if !is_replaced {
             // The files may not match the state in memory. The process ends, and its next start
-            // completes the swap.
+            // completes the segment swap.
             context.fail(error);
         }
         ReadError::Removed
@@ -147,18 +150,18 @@ async fn finish(
     {
         let _alone = log.readers.acquire(READERS_MAX).await;
         log.context.files.remove_holes(&log.identity, offsets.start).await?;
-        rename(dir, next.swaps, offsets.start).await?;
+        rename(dir, next.segment_swaps, offsets.start).await?;
         log.context.files.forget_segment(&log.identity, offsets.start);
         log.rebuilt.borrow_mut().retain(|base| !offsets.contains(base));
-        log.state.borrow_mut().swap(segment, next);
+        log.state.borrow_mut().swap_segments(segment, next);
     }
     remove_merged(&log.context, &log.identity, offsets).await?;
     dir.sync().await
 }
 
-async fn rename(dir: &Dir, swap: u64, base: Offset) -> io::Result<()> {
+async fn rename(dir: &Dir, swap_number: u64, base: Offset) -> io::Result<()> {
     for kind in FileKind::ALL {
-        existing(dir.rename(&temporary_name(swap, kind), &file_name(base, kind)).await)?;
+        existing(dir.rename(&temporary_name(swap_number, kind), &file_name(base, kind)).await)?;
     }
     Ok(())
 }
@@ -179,16 +182,16 @@ async fn remove_merged(
     Ok(())
 }
 
-/// Removes the files of a swap that is not decided. If that fails, the next attempt or start does it.
+/// Removes the files of a segment swap that is not decided. If that fails, the next attempt or start does it.
 pub(super) async fn discard(log: &PartitionInner) {
-    let swap = log.state.borrow().compacted.swaps + 1;
+    let swap_number = log.state.borrow().compacted.segment_swaps + 1;
     let Ok(dir) = log.context.files.dir(&log.identity).await else { return };
     for kind in FileKind::ALL {
-        let _ = dir.unlink(&temporary_name(swap, kind)).await;
+        let _ = dir.unlink(&temporary_name(swap_number, kind)).await;
     }
 }
 
-/// Completes the last swap of a log that is being opened, and returns how far it is compacted.
+/// Completes the last segment swap of a log that is being opened, and returns how far it is compacted.
 pub(crate) async fn recover(
     context: &LogContext,
     identity: &PartitionIdentity,
@@ -202,7 +205,7 @@ pub(crate) async fn recover(
         None => Compacted::NEVER,
         Some(Err(error)) => {
             let path = identity.path();
-            tracing::warn!("{path}/{FILE_NAME} is damaged, so compaction starts again: {error}");
+            tracing::warn!(target: LOG_TARGET, "{path}/{FILE_NAME} is damaged, so compaction starts again: {error}");
             // Any segment may be a copy, which has no entries.
             let entries_start = (checkpoint.flushed_index, checkpoint.next_offset);
             return Ok(Compacted { entries_start, ..Compacted::NEVER });
@@ -210,10 +213,10 @@ pub(crate) async fn recover(
         Some(Ok((compacted, base))) => {
             // A process that was killed may not have synced its decision.
             dir.sync().await?;
-            if dir.exists(&temporary_name(compacted.swaps, FileKind::Segment)).await? {
+            if dir.exists(&temporary_name(compacted.segment_swaps, FileKind::Segment)).await? {
                 context.files.remove_holes(identity, base).await?;
             }
-            rename(&dir, compacted.swaps, base).await?;
+            rename(&dir, compacted.segment_swaps, base).await?;
             let map = existing(dir.read(&file_name(base, FileKind::Map)).await)?;
             let map = map.and_then(|map| SegmentMap::decode(&map, Some(identity)).ok());
             if let Some(facts) =
@@ -225,6 +228,6 @@ pub(crate) async fn recover(
             compacted
         }
     };
-    existing(dir.unlink(&temporary_name(compacted.swaps + 1, FileKind::Segment)).await)?;
+    existing(dir.unlink(&temporary_name(compacted.segment_swaps + 1, FileKind::Segment)).await)?;
     Ok(compacted)
 }
