@@ -46,7 +46,7 @@ pub struct LogStats {
     pub compaction_read_bytes: u64,
     /// Bytes that compaction has written.
     pub compaction_written_bytes: u64,
-    /// Finished passes of compaction.
+    /// Finished compaction passes.
     pub compaction_passes: u64,
     /// Segment files opened.
     pub files_opened: u64,
@@ -90,7 +90,7 @@ pub struct LogContext {
     pub(super) decompression: Semaphore,
     /// Held by a scan for an index that no reader waits for, so that a start runs one at a time.
     pub(super) background_scan: Semaphore,
-    /// The passes of compaction and copies from other replicas that run now.
+    /// The compaction passes and copies from other replicas that run now.
     pub(super) copies: Cell<u64>,
     pub(super) tail: RefCell<Tail>,
     /// An error after which the written data must not be used.

@@ -42,7 +42,7 @@ impl Budgets {
         })
     }
 
-    /// The parts of the node's limits for compaction that a pass may use while it holds the loan.
+    /// The parts of the node's limits for compaction that a compaction pass may use while it holds the loan.
     pub(crate) fn of_compaction(&self, limits: [u64; 2]) -> ([u64; 2], Loan) {
         let loan = self.compaction.pool.lend(PARTS);
         let parts = (self.compaction.own + loan.amount()) as u128;

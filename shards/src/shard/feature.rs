@@ -106,7 +106,7 @@ pub trait Archive: Any {
     /// A commit marker has just been appended to this partition, and is not committed yet.
     fn note_commit_marker(&self, partition: &Partition);
 
-    /// How far a pass of compaction may go. None if it must wait; otherwise [`Archive::end_compaction`] follows.
+    /// How far a compaction pass may go. None if it must wait; otherwise [`Archive::end_compaction`] follows.
     fn begin_compaction(&self, broker: &Broker, partition: &Partition) -> Option<CompactionBounds>;
 
     fn end_compaction(&self);

@@ -18,7 +18,7 @@ use crate::cluster::ground::{options, Cluster};
 const TABLE: &str = "table";
 const FAILED: &str = "chronik_compaction_failed_partitions";
 const WAITING: &str = "chronik_compaction_waiting_partitions";
-/// Time for a flush round, some passes, and `delete.retention.ms`.
+/// Time for a flush round, some compaction passes, and `delete.retention.ms`.
 const SETTLE: Duration = Duration::from_secs(9);
 const VALUE_BYTES: usize = 4_000;
 

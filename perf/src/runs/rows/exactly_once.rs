@@ -118,7 +118,7 @@ pub(crate) fn compaction(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     }
     let (seconds, read) = (begin.elapsed().as_secs_f64(), counted("read_bytes")?);
     let mut figures = Figures::from([
-        // A pass reads the log twice: for its keys, and to copy it.
+        // A compaction pass reads the log twice: for its keys, and to copy it.
         ("log_mb_s".to_owned(), read / 2.0 / MB / seconds),
         ("read_mb_s".to_owned(), read / MB / seconds),
         ("written_mb_s".to_owned(), counted("written_bytes")? / MB / seconds),

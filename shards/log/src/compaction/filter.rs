@@ -1,4 +1,4 @@
-//! Decides which records a pass keeps. It does no I/O, and lets requests run between records.
+//! Decides which records a compaction pass keeps. It does no I/O, and lets requests run between records.
 //!
 //! | below the end of the key map | stays |
 //! |---|---|
@@ -38,7 +38,7 @@ pub struct AbortedTransaction {
     pub marker_offset: i64,
 }
 
-/// What a pass must know of a partition's producers.
+/// What a compaction pass must know of a partition's producers.
 #[derive(Debug, Default)]
 pub struct Transactions {
     /// All that have records in the log.
@@ -47,7 +47,7 @@ pub struct Transactions {
     pub last_batches: BTreeSet<i64>,
 }
 
-/// Decides the delete horizons of a pass.
+/// Decides the delete horizons of a compaction pass.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Horizons {
     pub now_ms: i64,

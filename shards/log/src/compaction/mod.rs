@@ -1,9 +1,9 @@
 //! Log compaction: keeps the last record of each key, by Kafka's rules (KIP-58, KIP-354, KIP-534).
 //!
-//! A *pass* reads the dirty part of the log into a map of keys (`key_map`) until that is full. Then
+//! A *compaction pass* reads the dirty part of the log into a map of keys (`key_map`) until that is full. Then
 //! it copies the closed segments up to there without the records that `filter` removes (`writer`),
 //! and replaces them (`segment_swap`). Small neighbours become one segment, and an earlier copy in which
-//! nothing changes stays as it is. A pass may end after any segment swap.
+//! nothing changes stays as it is. A compaction pass may end after any segment swap.
 //!
 //! Each replica compacts its own log. A copy does not hold Raft entries any more, so the start of
 //! the entries moves past it, and a replica that lacks such entries gets a snapshot (`successor`).
@@ -57,7 +57,7 @@ pub struct CompactionConfig {
     pub timestamp_after_max_ms: i64,
 }
 
-/// How far a pass may go, and what it may use.
+/// How far a compaction pass may go, and what it may use.
 #[derive(Debug, Clone, Copy)]
 pub struct CompactionLimits {
     /// The last stable offset. Only segments that end at or below it are compacted.
@@ -79,7 +79,7 @@ pub struct CompactionLimits {
 /// A closed segment that may be compacted.
 type Source = (SegmentPart, ClosedFacts);
 
-/// What a pass has to do.
+/// What a compaction pass has to do.
 enum Due {
     /// It compacts the dirty part, and does the following too.
     Keys,
@@ -94,7 +94,7 @@ impl PartitionLog {
         self.inner.state.borrow().compacted
     }
 
-    /// The bytes of the dirty segments that make a pass due, and those that would if the last stable
+    /// The bytes of the dirty segments that make a compaction pass due, and those that would if the last stable
     /// offset or a move to another disk did not block them. It reads nothing, so it is an estimate.
     pub fn compaction_backlog(&self, config: &CompactionConfig, stable: Offset) -> [u64; 2] {
         let (state, now_ms) = (self.inner.state.borrow(), self.inner.context.shard.wall_ms());
@@ -115,7 +115,7 @@ impl PartitionLog {
         [due(ready), due(ready + blocked).saturating_sub(due(ready))]
     }
 
-    /// Whether a pass would be due if no other replica held it back. `stable` is the last stable offset.
+    /// Whether a compaction pass would be due if no other replica held it back. `stable` is the last stable offset.
     pub async fn wants_compaction(
         &self,
         config: &CompactionConfig,
@@ -127,7 +127,7 @@ impl PartitionLog {
         Ok(self.inner.due(config, &sources, Offset(i64::MAX)).await?.is_some())
     }
 
-    /// Runs a pass if one is due, and returns whether it was. `transactions` is asked at its
+    /// Runs a compaction pass if one is due, and returns whether it was. `transactions` is asked at its
     /// beginning. After an error the log is intact, unless the flusher reports the error too.
     pub async fn compact(
         &self,
@@ -155,7 +155,7 @@ impl PartitionLog {
         };
         let filter = Filter::new(keys, transactions(), clean, horizons);
         let pace = Pace::new(context, limits.bytes_per_s);
-        let ended = Pass {
+        let ended = CompactionPass {
             log: &self.inner,
             filter,
             pace,
@@ -172,7 +172,7 @@ impl PartitionLog {
         }
     }
 
-    /// The oldest segments, as far as a pass may replace them.
+    /// The oldest segments, as far as a compaction pass may replace them.
     async fn sources(
         &self,
         config: &CompactionConfig,
@@ -244,7 +244,7 @@ impl PartitionInner {
 /// The scheduler cuts each read into steps.
 const READ_BYTES: u64 = 2 << 20;
 
-struct Pass<'a> {
+struct CompactionPass<'a> {
     log: &'a PartitionInner,
     filter: Filter,
     pace: Pace<'a>,
@@ -252,7 +252,7 @@ struct Pass<'a> {
     ledger: &'a Arc<Ledger>,
 }
 
-impl Pass<'_> {
+impl CompactionPass<'_> {
     async fn run(&mut self, sources: &[Source], dirty: &[Source]) -> Result<(), ReadError> {
         self.map_keys(dirty).await?;
         let mapped = sources.partition_point(|(part, _)| part.base_offset < self.filter.end());

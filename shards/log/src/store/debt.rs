@@ -90,7 +90,7 @@ impl Ledger {
     }
 
     /// Compaction is late once its backlog has doubled while it ran. `lateness`, from 0 to 1, is
-    /// that of the asking pass by its age.
+    /// that of the asking compaction pass by its age.
     pub(crate) fn compaction_debt(&self, lateness: f64) -> f64 {
         let backlog = self.balance(Account::Compaction);
         let growth = 2.0 * self.balance(Account::Overdue) as f64 / backlog.max(1) as f64;

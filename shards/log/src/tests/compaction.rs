@@ -1,6 +1,6 @@
-//! What passes of compaction write, and what becomes of the copy of another replica's log.
+//! What compaction passes write, and what becomes of the copy of another replica's log.
 //!
-//! The records of these batches cannot be decoded, so a pass keeps them all. Whole brokers test which
+//! The records of these batches cannot be decoded, so a compaction pass keeps them all. Whole brokers test which
 //! records are removed (`tests/simulated/cluster`).
 
 use std::time::Duration;

@@ -60,7 +60,7 @@ pub(crate) struct Bucket {
     sweeps: RefCell<BTreeMap<GroupId, sealing::Sweep>>,
     /// The point at which the last sweep of a partition has ended here, unless it was compacted since.
     swept: RefCell<BTreeMap<GroupId, u64>>,
-    /// The number of passes of compaction that run, and the partitions that they may be on.
+    /// The number of compaction passes that run, and the partitions that they may be on.
     compacting: RefCell<(usize, BTreeSet<GroupId>)>,
     upload_at: upload_rate::UploadAt,
     /// The size at which an object is closed. It follows the speed of the link.
@@ -160,10 +160,10 @@ impl Archive for Bucket {
     }
 
     fn end_compaction(&self) {
-        let (passes, groups) = &mut *self.compacting.borrow_mut();
-        *passes -= 1;
-        // A pass on a hanging disk may outlast later ones, and this call does not say which has ended.
-        if *passes == 0 {
+        let (compaction_passes, groups) = &mut *self.compacting.borrow_mut();
+        *compaction_passes -= 1;
+        // A compaction pass on a hanging disk may outlast later ones, and this call does not say which has ended.
+        if *compaction_passes == 0 {
             groups.clear();
         }
     }

@@ -91,7 +91,7 @@ fn loss_of<T>(outcome: Result<T, Error>) -> Result<Option<Error>, Error> {
 async fn follow(broker: Broker, depth: Depth, pause: Duration) {
     let (Some(bucket), shard) = (broker.bucket(), broker.shard()) else { return };
     let (pass, mut wait) =
-        (Pass { broker: &broker, bucket, depth }, PASS_INTERVALS * bucket.options.interval);
+        (ScrubPass { broker: &broker, bucket, depth }, PASS_INTERVALS * bucket.options.interval);
     loop {
         shard.sleep(wait).await;
         wait = match pass.run().await {
@@ -102,13 +102,13 @@ async fn follow(broker: Broker, depth: Depth, pause: Duration) {
     }
 }
 
-struct Pass<'a> {
+struct ScrubPass<'a> {
     broker: &'a Broker,
     bucket: &'a Bucket,
     depth: Depth,
 }
 
-impl Pass<'_> {
+impl ScrubPass<'_> {
     async fn run(&self) -> Result<(), Error> {
         if self.broker.shard().id() == META_SHARD && decides(self.broker) {
             self.shared_objects().await?;

@@ -315,8 +315,8 @@ impl Bucket {
         if self.sweeps.borrow().contains_key(&group) {
             return None;
         }
-        let (passes, groups) = &mut *self.compacting.borrow_mut();
-        *passes += 1;
+        let (compaction_passes, groups) = &mut *self.compacting.borrow_mut();
+        *compaction_passes += 1;
         groups.insert(group);
         self.swept.borrow_mut().remove(&group);
         // No upload follows a cut whose driver has gone.

@@ -37,9 +37,9 @@ pub(crate) struct Backlog {
     pub is_compacting: Cell<bool>,
     /// The replicas that it works on. There are several only after a disk has hung.
     pub running: RefCell<BTreeSet<GroupId>>,
-    /// The replicas whose last pass was due, but has failed or could not begin.
+    /// The replicas whose last compaction pass was due, but has failed or could not begin.
     pub refused: RefCell<BTreeSet<GroupId>>,
-    /// Whether a disk has too little room for the pause between passes.
+    /// Whether a disk has too little room for the pause between compaction passes.
     pub is_pressing: Cell<bool>,
     /// The replicas that have been blocked for long, or on a disk that lacks the room for that.
     pub blocked: RefCell<Vec<GroupId>>,
@@ -199,7 +199,7 @@ impl Directory {
             self.progress.pop_front();
         }
         let (since, before) = self.progress[0];
-        // A pass reads each dirty byte twice: for its key, and for the copy.
+        // A compaction pass reads each dirty byte twice: for its key, and for the copy.
         (read_bytes > before)
             .then(|| (read_bytes - before) as f64 / 2.0 / (now - since).as_secs_f64())
     }

@@ -1,7 +1,7 @@
 //! The task that compacts the replicas of a shard, one after the other. `shards/log/src/compaction`
 //! does the work; this decides how far it may go. If a replica's disk hangs, the task continues with the next replica.
 //!
-//! Before a pass, each replica, leader or not, asks all others. It keeps the entries that a live
+//! Before a compaction pass, each replica, leader or not, asks all others. It keeps the entries that a live
 //! one lacks, and sets delete horizons only where all of them are compacted, dead ones included. The bucket counts
 //! as one more (`backup/bucket/sealing.rs`).
 
@@ -98,7 +98,7 @@ struct Outcome {
     waits_for: Option<NodeId>,
 }
 
-/// Compacts a replica, unless a pass that was left behind on a hanging disk still does.
+/// Compacts a replica, unless a compaction pass that was left behind on a hanging disk still does.
 async fn attempt(broker: Broker, partition: PartitionRef) -> Result<Outcome, ReadError> {
     let (backlog, group) = (&broker.stats().backlog, partition.borrow().identity().owner.group);
     if !backlog.running.borrow_mut().insert(group) {
@@ -133,7 +133,7 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
         broker.metadata().config().cleaner_bytes_per_s,
     ];
     let ([key_map_bytes, bytes_per_s], _loan) = broker.inner.budgets.of_compaction(of_node);
-    let Some(pass) = Pass::begin(broker, &partition.borrow()) else {
+    let Some(pass) = CompactionPass::begin(broker, &partition.borrow()) else {
         return Ok(Outcome::default());
     };
     let limits = CompactionLimits {
@@ -155,15 +155,15 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
     Ok(Outcome { has_run, waits_for: others.behind.filter(|_| !is_done) })
 }
 
-/// A pass of compaction on one partition, and how far the backup lets it go.
-struct Pass<'a> {
+/// A compaction pass on one partition, and how far the backup lets it go.
+struct CompactionPass<'a> {
     archive: Option<&'a dyn Archive>,
     bounds: CompactionBounds,
 }
 
-impl Pass<'_> {
+impl CompactionPass<'_> {
     /// None while the partition is swept or restored.
-    fn begin<'a>(broker: &'a Broker, partition: &Partition) -> Option<Pass<'a>> {
+    fn begin<'a>(broker: &'a Broker, partition: &Partition) -> Option<CompactionPass<'a>> {
         if partition.config().is_restoring {
             return None;
         }
@@ -178,11 +178,11 @@ impl Pass<'_> {
                 CompactionBounds { stable: all, sealed: if has_remote { Offset(0) } else { all } }
             }
         };
-        Some(Pass { archive, bounds })
+        Some(CompactionPass { archive, bounds })
     }
 }
 
-impl Drop for Pass<'_> {
+impl Drop for CompactionPass<'_> {
     fn drop(&mut self) {
         self.archive.iter().for_each(|archive| archive.end_compaction());
     }

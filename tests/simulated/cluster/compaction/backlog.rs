@@ -168,10 +168,10 @@ fn compaction_behind_an_open_transaction_is_reported_and_slows_nobody_down() {
     assert!(page(&cluster, "/health").contains("compaction is blocked in 1 partition"));
 }
 
-/// One shard has all partitions, and a pass is running on the second disk when that hangs.
+/// One shard has all partitions, and a compaction pass is running on the second disk when that hangs.
 #[test]
 fn a_hanging_disk_stops_no_compaction_on_another() {
-    const PASSES: &str = "chronik_compaction_passes_total";
+    const COMPACTION_PASSES: &str = "chronik_compaction_passes_total";
     let cluster = node(6, "400000", |options| {
         options.more_data_dirs = vec![SECOND_DISK.into()];
         options.partitions_per_shard = 100;
@@ -194,9 +194,9 @@ fn a_hanging_disk_stops_no_compaction_on_another() {
     }
     cluster.sim.run_for(Duration::from_secs(2));
     assert!(metric(&cluster, "chronik_compaction_read_bytes_total") > 0.0);
-    assert_eq!(metric(&cluster, PASSES), 0.0);
+    assert_eq!(metric(&cluster, COMPACTION_PASSES), 0.0);
     second.set_state(DiskState::WritesHang);
     // The other pass begins once the hang is detected, and its rate allows two segments in 40 seconds.
     cluster.sim.run_for(Duration::from_secs(65));
-    assert_eq!(metric(&cluster, PASSES), 1.0);
+    assert_eq!(metric(&cluster, COMPACTION_PASSES), 1.0);
 }
