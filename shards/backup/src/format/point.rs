@@ -163,7 +163,7 @@ pub struct PartitionState {
     /// Packs that were born before this point have nothing that counts.
     pub packed_since: u64,
     /// The point after which its compacted records were last uploaded.
-    pub swept: u64,
+    pub rewritten_at: u64,
     /// These offsets include all remote segments that are known to be missing or corrupt (format level 13).
     pub damaged: Option<Span>,
     /// The batches from this offset on were validated (format level 13).
@@ -214,7 +214,7 @@ impl PartitionState {
     pub fn write(&self, out: &mut Vec<u8>) {
         [self.start, self.sealed, self.end].into_iter().for_each(|it| out.put_i64_le(it));
         out.put_i32_le(self.epoch);
-        let numbers = [self.sealed_bytes, self.packed_bytes, self.packed_since, self.swept];
+        let numbers = [self.sealed_bytes, self.packed_bytes, self.packed_since, self.rewritten_at];
         numbers.into_iter().for_each(|it| out.put_u64_le(it));
         out.put_u8(
             self.manifest.map_or(0, |_| HAS_MANIFEST)
@@ -237,7 +237,7 @@ impl PartitionState {
             "the offsets of a partition do not rise",
         )?;
         let (sealed_bytes, packed_bytes) = (fields.u64()?, fields.u64()?);
-        let (packed_since, swept) = (fields.u64()?, fields.u64()?);
+        let (packed_since, rewritten_at) = (fields.u64()?, fields.u64()?);
         let flags = fields.u8()?;
         let known = HAS_MANIFEST | HAS_DAMAGE | HAS_VALIDATION;
         require(flags & !known == 0, "a partition has unknown flags")?;
@@ -260,7 +260,7 @@ impl PartitionState {
             sealed_bytes,
             packed_bytes,
             packed_since,
-            swept,
+            rewritten_at,
             damaged,
             validated_from,
         })

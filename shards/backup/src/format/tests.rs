@@ -73,7 +73,7 @@ const POINT: &[&str] = &[
     "00000000", // partition
     "01000000000000000500000000000000090000000000000006000000", // start, end of the remote segments, end, last leader epoch
     "61000000000000006200000000000000", // bytes in remote segments and in packs
-    "03000000000000000400000000000000", // first point whose packs count, point of the last sweep
+    "03000000000000000400000000000000", // first point whose packs count, point of the last remote rewrite
     "01", // there is a manifest
     "050000000000000005050505050505050505050505050505", // manifest: born, id
     "410000004200000043000000", // head length, body length, checksum
@@ -163,7 +163,7 @@ fn changes() -> Changes {
         sealed_bytes: 0x61,
         packed_bytes: 0x62,
         packed_since: 3,
-        swept: 4,
+        rewritten_at: 4,
         damaged: None,
         validated_from: None,
     };

@@ -57,9 +57,9 @@ pub(crate) struct Bucket {
     cut: RefCell<Option<cut::Cut>>,
     /// Partitions whose local retention waits for a remote segment.
     unsealed: RefCell<BTreeSet<GroupId>>,
-    sweeps: RefCell<BTreeMap<GroupId, sealing::Sweep>>,
-    /// The point at which the last sweep of a partition has ended here, unless it was compacted since.
-    swept: RefCell<BTreeMap<GroupId, u64>>,
+    remote_rewrites: RefCell<BTreeMap<GroupId, sealing::RemoteRewrite>>,
+    /// The point at which the last remote rewrite of a partition has ended here, unless it was compacted since.
+    rewritten_at: RefCell<BTreeMap<GroupId, u64>>,
     /// The number of compaction passes that run, and the partitions that they may be on.
     compacting: RefCell<(usize, BTreeSet<GroupId>)>,
     upload_at: upload_rate::UploadAt,
@@ -109,8 +109,8 @@ impl Bucket {
             following: Semaphore::new(1),
             cut: RefCell::default(),
             unsealed: RefCell::default(),
-            sweeps: RefCell::default(),
-            swept: RefCell::default(),
+            remote_rewrites: RefCell::default(),
+            rewritten_at: RefCell::default(),
             compacting: RefCell::default(),
             progress: RefCell::default(),
             setback: RefCell::default(),

@@ -1,8 +1,8 @@
 //! Writes the remote segments of a partition, and keeps compaction in step with them.
 //!
 //! A restore must not bring deleted keys back. So a tombstone gets its delete horizon only when a remote segment has
-//! it. A *sweep* later replaces the remote segments by the compacted log, oldest first, while compaction waits: no
-//! tombstone leaves the bucket before the records that it deletes. A topic that was compacted is swept once more before
+//! it. A *remote rewrite* later replaces the remote segments by the compacted log, oldest first, while compaction waits: no
+//! tombstone leaves the bucket before the records that it deletes. A topic that was compacted is rewritten once more before
 //! its records leave the disks. Compaction does not wait for a backup that is switched off, so a partition is uploaded
 //! again after a pause in which it can have lost tombstones.
 
@@ -23,18 +23,18 @@ use crate::partition::Partition;
 use crate::shard::feature::CompactionBounds;
 use crate::shard::Broker;
 
-/// A compacted partition is swept when the bucket has twice its size, and after this many times `seal_after` if the
+/// A compacted partition is rewritten when the bucket has twice its size, and after this many times `seal_after` if the
 /// bucket has more at all.
-const SWEEP_AFTER_SEALS: u32 = 24;
-/// One step of a sweep replaces about this many remote segments.
-const SWEPT_AT_ONCE: u64 = 4;
-/// A sweep or a cut is given up after this time, and ten intervals, without progress.
-const SWEEP_TIMEOUT: Duration = Duration::from_secs(60);
+const REWRITE_AFTER_SEALS: u32 = 24;
+/// One step of a remote rewrite replaces about this many remote segments.
+const REWRITTEN_AT_ONCE: u64 = 4;
+/// A remote rewrite or a cut is given up after this time, and ten intervals, without progress.
+const REWRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Fewer intervals without a consistent point are no pause of the backup.
 const PAUSE_INTERVALS: u32 = 3;
 
 #[derive(Clone, Copy)]
-pub(super) struct Sweep {
+pub(super) struct RemoteRewrite {
     term: Term,
     /// Remote segments that were born before this point are still to be replaced.
     began: u64,
@@ -73,7 +73,7 @@ impl Upload<'_> {
         outcome
     }
 
-    /// What can wait: seals what has been in packs for long or is waited for, and sweeps.
+    /// What can wait: seals what has been in packs for long or is waited for, and rewrites remote segments.
     pub(crate) async fn tidy(&self, job: &mut Job) -> Result<(), Failure> {
         if !self.has_time() || !job.is_backed_up || job.state.end < job.note.end {
             return Ok(());
@@ -91,7 +91,7 @@ impl Upload<'_> {
             }
             sealed?;
         }
-        self.sweep(job).await
+        self.rewrite_remote_segments(job).await
     }
 
     /// A partition that always has an open transaction would otherwise keep all packs.
@@ -105,8 +105,8 @@ impl Upload<'_> {
         outcome
     }
 
-    async fn sweep(&self, job: &mut Job) -> Result<(), Failure> {
-        let Some(began) = self.keep_sweeping(job) else { return Ok(()) };
+    async fn rewrite_remote_segments(&self, job: &mut Job) -> Result<(), Failure> {
+        let Some(began) = self.continue_rewrite(job) else { return Ok(()) };
         let mut manifest = self.manifest(job, true).await?;
         let clean = job.log.compacted().clean.0;
         let is_due = |entry: &Entry| entry.object.born < began && entry.base < clean;
@@ -114,7 +114,7 @@ impl Upload<'_> {
             manifest.segments.iter().position(is_due).filter(|_| self.has_time())
         {
             let (mut bytes, bytes_max) =
-                (0, SWEPT_AT_ONCE * self.bucket.options.sizes.object_bytes);
+                (0, REWRITTEN_AT_ONCE * self.bucket.options.sizes.object_bytes);
             let belongs = |entry: &&Entry| {
                 let has_room = bytes < bytes_max;
                 bytes += entry.bytes;
@@ -124,7 +124,7 @@ impl Upload<'_> {
             let offsets = manifest.segments[first].base.max(job.state.start)
                 ..manifest.segments[first + count - 1].end;
             let entries = self.write(job, offsets, false).await.whole()?;
-            if !self.bucket.sweeps.borrow().contains_key(&job.group) {
+            if !self.bucket.remote_rewrites.borrow().contains_key(&job.group) {
                 // It has taken so long that compaction has gone on.
                 return Ok(());
             }
@@ -133,20 +133,21 @@ impl Upload<'_> {
         let is_done = !manifest.segments.iter().any(is_due);
         self.save(job, manifest).await?;
         if is_done {
-            self.bucket.sweeps.borrow_mut().remove(&job.group);
-            job.state.swept = self.born;
-            self.bucket.swept.borrow_mut().insert(job.group, self.born);
+            self.bucket.remote_rewrites.borrow_mut().remove(&job.group);
+            job.state.rewritten_at = self.born;
+            self.bucket.rewritten_at.borrow_mut().insert(job.group, self.born);
         }
         Ok(())
     }
 
-    /// Begins a sweep if one is due. Returns the point at which the one that is under way has begun.
-    fn keep_sweeping(&self, job: &Job) -> Option<u64> {
-        let (state, mut sweeps) = (&job.state, self.bucket.sweeps.borrow_mut());
-        let running = sweeps.remove(&job.group).filter(|sweep| sweep.term == job.note.term);
+    /// Begins a remote rewrite if one is due. Returns the point at which the one that is under way has begun.
+    fn continue_rewrite(&self, job: &Job) -> Option<u64> {
+        let (state, mut remote_rewrites) = (&job.state, self.bucket.remote_rewrites.borrow_mut());
+        let running =
+            remote_rewrites.remove(&job.group).filter(|rewrite| rewrite.term == job.note.term);
         let config = job.partition.borrow().config().clone();
         let is_awaited =
-            config.tiered_storage.is_enabled && !self.bucket.is_swept(job.group, state);
+            config.tiered_storage.is_enabled && !self.bucket.is_rewritten(job.group, state);
         let is_compacted =
             (config.cleanup.compact || is_awaited) && job.log.remote_start().is_none();
         let has_all = (state.start + 1..=state.sealed).contains(&job.log.compacted().clean.0);
@@ -155,14 +156,15 @@ impl Upload<'_> {
         }
         let (local, is_late) = (
             job.log.size_bytes(),
-            self.age(state.swept) >= self.bucket.options.sizes.seal_after * SWEEP_AFTER_SEALS,
+            self.age(state.rewritten_at)
+                >= self.bucket.options.sizes.seal_after * REWRITE_AFTER_SEALS,
         );
         let is_due = is_awaited
             || state.sealed_bytes > 2 * local
             || (is_late && state.sealed_bytes + state.packed_bytes > local);
-        let began = running.map(|sweep| sweep.began).or(is_due.then_some(self.born))?;
+        let began = running.map(|rewrite| rewrite.began).or(is_due.then_some(self.born))?;
         let until = self.broker.shard().now() + self.bucket.timeout();
-        sweeps.insert(job.group, Sweep { term: job.note.term, began, until });
+        remote_rewrites.insert(job.group, RemoteRewrite { term: job.note.term, began, until });
         Some(began)
     }
 
@@ -172,7 +174,7 @@ impl Upload<'_> {
         let kept_ms = job.partition.borrow().config().compaction.delete_retention_ms;
         let usual_ms = (PAUSE_INTERVALS * self.bucket.options.interval).as_millis() as i64;
         job.log.compacted().clean.0 > job.state.sealed
-            && job.state.swept < point
+            && job.state.rewritten_at < point
             && shard.wall_ms().saturating_sub(time_ms) > kept_ms.max(usual_ms)
             && !shard.is_mutated(Mutation::TombstoneBeforeBackup)
     }
@@ -304,21 +306,21 @@ impl Upload<'_> {
 }
 
 impl Bucket {
-    /// None while the partition is swept.
+    /// None while the remote segments of the partition are rewritten.
     pub(super) fn admit_compaction(
         &self,
         broker: &Broker,
         partition: &Partition,
     ) -> Option<CompactionBounds> {
         let (group, all) = (partition.identity().owner.group, Offset(i64::MAX));
-        self.sweeps.borrow_mut().retain(|_, sweep| broker.shard().now() < sweep.until);
-        if self.sweeps.borrow().contains_key(&group) {
+        self.remote_rewrites.borrow_mut().retain(|_, rewrite| broker.shard().now() < rewrite.until);
+        if self.remote_rewrites.borrow().contains_key(&group) {
             return None;
         }
         let (compaction_passes, groups) = &mut *self.compacting.borrow_mut();
         *compaction_passes += 1;
         groups.insert(group);
-        self.swept.borrow_mut().remove(&group);
+        self.rewritten_at.borrow_mut().remove(&group);
         // No upload follows a cut whose driver has gone.
         let is_stale = |began: Instant| began + self.timeout() < broker.shard().now();
         self.cut.borrow_mut().take_if(|cut| !cut.is_uploading && is_stale(cut.began));
@@ -334,14 +336,14 @@ impl Bucket {
         Some(CompactionBounds { stable: noted.unwrap_or(all), sealed })
     }
 
-    /// For how long compaction waits for a sweep or an upload that makes no progress.
+    /// For how long compaction waits for a remote rewrite or an upload that makes no progress.
     fn timeout(&self) -> Duration {
-        SWEEP_TIMEOUT + 10 * self.options.interval
+        REWRITE_TIMEOUT + 10 * self.options.interval
     }
 
     /// Whether these remote segments are known to have nothing that compaction has removed.
-    pub(super) fn is_swept(&self, group: GroupId, state: &PartitionState) -> bool {
-        self.swept.borrow().get(&group) == Some(&state.swept)
+    pub(super) fn is_rewritten(&self, group: GroupId, state: &PartitionState) -> bool {
+        self.rewritten_at.borrow().get(&group) == Some(&state.rewritten_at)
     }
 
     /// Has the next upload write a remote segment of this partition, however short.

@@ -136,7 +136,7 @@ async fn local_log_start(
         bucket.ask_for_seal(group);
     }
     let was_compacted = log.remote_start().is_none() && log.compacted().clean > log.log_start();
-    if was_compacted && !bucket.is_swept(group, &state) {
+    if was_compacted && !bucket.is_rewritten(group, &state) {
         return Ok(None);
     }
     let limit = if broker.shard().is_mutated(Mutation::LocalLogStartAhead) {

@@ -308,7 +308,7 @@ impl Upload<'_> {
         }
         state.start = state.start.max(start);
         if is_stale {
-            state.swept = self.born;
+            state.rewritten_at = self.born;
         }
         Ok(())
     }

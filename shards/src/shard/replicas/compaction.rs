@@ -162,7 +162,7 @@ struct CompactionPass<'a> {
 }
 
 impl CompactionPass<'_> {
-    /// None while the partition is swept or restored.
+    /// None while the partition is restored or its remote segments are rewritten.
     fn begin<'a>(broker: &'a Broker, partition: &Partition) -> Option<CompactionPass<'a>> {
         if partition.config().is_restoring {
             return None;

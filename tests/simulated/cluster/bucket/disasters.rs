@@ -213,7 +213,7 @@ fn check_keys(site: &Site) -> Result<(), String> {
     keys.iter().copied().eq(5..20).then_some(()).ok_or(format!("TABLE: it has {keys:?}"))
 }
 
-/// A table whose first keys are in a remote segment, and are too few for a sweep when they are deleted.
+/// A table whose first keys are in a remote segment, and are too few for a remote rewrite when they are deleted.
 fn with_table(seed: u64, mutation: Option<Mutation>) -> Result<Site, String> {
     let site = Plan::new(seed, 1, mutation).found();
     site.stage.cluster.client(create_topics);
