@@ -556,7 +556,7 @@ fn objects() -> [(&'static str, &'static str, Vec<u8>); 6] {
 
 fn points() -> [(&'static str, &'static str, Vec<u8>); 2] {
     let (id, manifest) = (TopicId(Uuid::from_u128(0x77)), Some(reference(Kind::Manifest)));
-    let state = PartitionState { sealed: 20, end: 25, manifest, ..PartitionState::empty(3) };
+    let state = PartitionState { segments_end: 20, end: 25, manifest, ..PartitionState::empty(3) };
     let partitions = vec![(0, state), (1, PartitionState::empty(0))];
     let changes = Changes {
         metadata: Some(reference(Kind::Metadata)),

@@ -39,7 +39,7 @@ pub struct Topic {
 impl Topic {
     /// About the size of its batches.
     pub fn bytes(&self) -> u64 {
-        self.partitions.iter().map(|it| it.sealed_bytes + it.packed_bytes).sum()
+        self.partitions.iter().map(|it| it.segments_bytes + it.packed_bytes).sum()
     }
 }
 
@@ -102,7 +102,7 @@ impl Catalog {
     }
 
     fn forget_unneeded(&mut self) {
-        let packed = self.partitions().filter(|(_, it)| it.sealed < it.end);
+        let packed = self.partitions().filter(|(_, it)| it.segments_end < it.end);
         let since = packed.map(|(_, it)| it.packed_since).min().unwrap_or(u64::MAX);
         self.packs.retain(|pack| pack.born >= since);
         let oldest = self.summary.oldest;

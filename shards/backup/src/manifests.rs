@@ -73,7 +73,7 @@ impl Manifest {
         }
         state.manifest =
             if self.entries().next().is_some() { Some(upload(&self).await?) } else { None };
-        state.sealed_bytes = self.entries().map(|entry| entry.bytes).sum();
+        state.segments_bytes = self.entries().map(|entry| entry.bytes).sum();
         Ok(())
     }
 }

@@ -71,13 +71,13 @@ struct Replay<'a, F> {
 impl<F: AsyncFnMut(PartitionKey, Found) -> bool> Replay<'_, F> {
     async fn segments(&mut self) -> Result<(), Error> {
         let store = self.store;
-        let sealed = self.cursors.iter().filter(|(_, it)| it.next < it.state.sealed);
-        let sealed: Vec<_> = sealed.map(|(key, cursor)| (*key, *cursor)).collect();
+        let in_segments = self.cursors.iter().filter(|(_, it)| it.next < it.state.segments_end);
+        let in_segments: Vec<_> = in_segments.map(|(key, cursor)| (*key, *cursor)).collect();
         let entries = |(key, cursor): (PartitionKey, Cursor)| async move {
             (key, entries(store, cursor).await)
         };
         let manifests: Vec<_> =
-            stream::iter(sealed.clone()).map(entries).buffered(AHEAD_OBJECTS).collect().await;
+            stream::iter(in_segments.clone()).map(entries).buffered(AHEAD_OBJECTS).collect().await;
         let mut wanted = Vec::new();
         for (key, entries) in manifests {
             match entries {
@@ -85,7 +85,7 @@ impl<F: AsyncFnMut(PartitionKey, Found) -> bool> Replay<'_, F> {
                     wanted.extend(entries.into_iter().map(|entry| ((key, entry), entry.object)))
                 }
                 Err(error) if error.is_loss() => {
-                    self.hole(key, self.cursors[&key].state.sealed, &error).await
+                    self.hole(key, self.cursors[&key].state.segments_end, &error).await
                 }
                 Err(error) => return Err(error),
             }
@@ -107,8 +107,8 @@ impl<F: AsyncFnMut(PartitionKey, Found) -> bool> Replay<'_, F> {
                 break;
             }
         }
-        for (key, cursor) in sealed {
-            self.hole(key, cursor.state.sealed, &Error::Gap).await;
+        for (key, cursor) in in_segments {
+            self.hole(key, cursor.state.segments_end, &Error::Gap).await;
         }
         Ok(())
     }
@@ -205,7 +205,7 @@ impl<F: AsyncFnMut(PartitionKey, Found) -> bool> Replay<'_, F> {
 }
 
 async fn entries(store: &Store, Cursor { next, state }: Cursor) -> Result<Vec<Entry>, Error> {
-    Manifest::segments_within(store, &state, next..state.sealed).await
+    Manifest::segments_within(store, &state, next..state.segments_end).await
 }
 
 /// Heads and bodies in the order of the objects. Their memory counts until the permit is dropped.

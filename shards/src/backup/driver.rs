@@ -210,7 +210,7 @@ impl Driver<'_> {
         let born = lost.iter().filter(|it| it.kind == Kind::Pack).map(|it| it.born).max();
         let mut changes = Changes { topics: catalog.as_changes().topics, ..Changes::default() };
         for (_, state) in changes.topics.iter_mut().flat_map(|it| &mut it.partitions) {
-            if state.sealed < state.end && Some(state.packed_since) <= born {
+            if state.segments_end < state.end && Some(state.packed_since) <= born {
                 *state = state.without_packs();
             }
         }

@@ -225,7 +225,7 @@ impl Forecast {
         let largest = catalog.topics[&topic.id]
             .partitions
             .iter()
-            .map(|it| it.sealed_bytes + it.packed_bytes)
+            .map(|it| it.segments_bytes + it.packed_bytes)
             .max();
         let excess = u64::try_from(retention.retention_bytes)
             .ok()
@@ -256,8 +256,8 @@ fn hole(
     error: &Error,
 ) -> String {
     let (name, last) = (&catalog.topics[&key.0].name, offsets.end - 1);
-    let stays_remote =
-        !restore.download && catalog.partition(key).is_some_and(|it| offsets.start < it.sealed);
+    let stays_remote = !restore.download
+        && catalog.partition(key).is_some_and(|it| offsets.start < it.segments_end);
     let effect =
         if stays_remote { ", and consumers stop there unless you add --download" } else { "" };
     format!("offsets {} to {last} of {name}-{} are lost ({error}){effect}", offsets.start, key.1)

@@ -424,7 +424,7 @@ fn plan(broker: &Broker, source: &Source, restore: Restore, was_running: bool) -
         let stored = &source.catalog.topics[&old.id];
         let stays = !(restore.download || (one.is_none() && fill::must_download(&config)));
         let remote_bytes =
-            if stays { stored.partitions.iter().map(|it| it.sealed_bytes).sum() } else { 0 };
+            if stays { stored.partitions.iter().map(|it| it.segments_bytes).sum() } else { 0 };
         PlannedTopic {
             name: one.map_or_else(|| old.name.to_string(), |it| it.name.clone()),
             partitions: old.partitions.len(),

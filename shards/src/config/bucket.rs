@@ -31,8 +31,8 @@ pub struct ObjectSizes {
     /// A remote segment or a pack is closed at this size.
     pub object_bytes: u64,
     /// A partition with so many bytes outside remote segments writes one, and so does any other after about this time.
-    pub seal_bytes: u64,
-    pub seal_after: Duration,
+    pub segment_upload_bytes: u64,
+    pub segment_upload_after: Duration,
     pub page_entries: usize,
 }
 
@@ -42,8 +42,8 @@ impl BucketOptions {
         let sizes = ObjectSizes {
             block_bytes: 1 << 20,
             object_bytes: 15 << 20,
-            seal_bytes: 4 << 20,
-            seal_after: Duration::from_secs(3600),
+            segment_upload_bytes: 4 << 20,
+            segment_upload_after: Duration::from_secs(3600),
             page_entries: 256,
         };
         BucketOptions {

@@ -117,7 +117,7 @@ pub struct CompactionBounds {
     /// Later records must not replace earlier ones, because the restore point that is under way does not have them.
     pub stable: Offset,
     /// Delete horizons are set only below this offset.
-    pub sealed: Offset,
+    pub segments_end: Offset,
 }
 
 pub type Route = net::http::router::Route<fn(Broker, HttpRequest) -> LocalFuture<HttpResponse>>;

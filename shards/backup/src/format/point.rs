@@ -146,19 +146,19 @@ struct Body {
     crc: u32,
 }
 
-/// What the bucket has of a partition: `start <= sealed <= end`.
+/// What the bucket has of a partition: `start <= segments_end <= end`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
     /// The log start.
     pub start: i64,
     /// Remote segments hold the records below this offset, and packs those from here to `end`.
-    pub sealed: i64,
+    pub segments_end: i64,
     pub end: i64,
     /// The leader epoch of the last record; -1 if it is not to be compared with a replica's.
     pub epoch: i32,
     pub manifest: Option<Reference>,
     /// The size of the two parts. Both are estimates.
-    pub sealed_bytes: u64,
+    pub segments_bytes: u64,
     pub packed_bytes: u64,
     /// Packs that were born before this point have nothing that counts.
     pub packed_since: u64,
@@ -190,7 +190,7 @@ impl Span {
 
     /// The part of it that the remote segments of a partition have.
     pub fn within(self, state: &PartitionState) -> Option<Span> {
-        Span::new(self.base.max(state.start), self.end.min(state.sealed))
+        Span::new(self.base.max(state.start), self.end.min(state.segments_end))
     }
 }
 
@@ -199,7 +199,7 @@ impl PartitionState {
     pub fn empty(offset: i64) -> PartitionState {
         PartitionState {
             start: offset,
-            sealed: offset,
+            segments_end: offset,
             end: offset,
             epoch: -1,
             ..PartitionState::default()
@@ -208,13 +208,14 @@ impl PartitionState {
 
     /// Only its remote segments.
     pub fn without_packs(&self) -> PartitionState {
-        PartitionState { end: self.sealed, epoch: -1, packed_bytes: 0, ..*self }
+        PartitionState { end: self.segments_end, epoch: -1, packed_bytes: 0, ..*self }
     }
 
     pub fn write(&self, out: &mut Vec<u8>) {
-        [self.start, self.sealed, self.end].into_iter().for_each(|it| out.put_i64_le(it));
+        [self.start, self.segments_end, self.end].into_iter().for_each(|it| out.put_i64_le(it));
         out.put_i32_le(self.epoch);
-        let numbers = [self.sealed_bytes, self.packed_bytes, self.packed_since, self.rewritten_at];
+        let numbers =
+            [self.segments_bytes, self.packed_bytes, self.packed_since, self.rewritten_at];
         numbers.into_iter().for_each(|it| out.put_u64_le(it));
         out.put_u8(
             self.manifest.map_or(0, |_| HAS_MANIFEST)
@@ -230,13 +231,13 @@ impl PartitionState {
     }
 
     pub fn read(fields: &mut Fields<'_>) -> Result<PartitionState, FormatError> {
-        let (start, sealed, end, epoch) =
+        let (start, segments_end, end, epoch) =
             (fields.i64()?, fields.i64()?, fields.i64()?, fields.i32()?);
         require(
-            0 <= start && start <= sealed && sealed <= end,
+            0 <= start && start <= segments_end && segments_end <= end,
             "the offsets of a partition do not rise",
         )?;
-        let (sealed_bytes, packed_bytes) = (fields.u64()?, fields.u64()?);
+        let (segments_bytes, packed_bytes) = (fields.u64()?, fields.u64()?);
         let (packed_since, rewritten_at) = (fields.u64()?, fields.u64()?);
         let flags = fields.u8()?;
         let known = HAS_MANIFEST | HAS_DAMAGE | HAS_VALIDATION;
@@ -253,11 +254,11 @@ impl PartitionState {
         let validated_from = (flags & HAS_VALIDATION != 0).then(|| fields.i64()).transpose()?;
         Ok(PartitionState {
             start,
-            sealed,
+            segments_end,
             end,
             epoch,
             manifest,
-            sealed_bytes,
+            segments_bytes,
             packed_bytes,
             packed_since,
             rewritten_at,

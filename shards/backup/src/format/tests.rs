@@ -156,11 +156,11 @@ fn summary() -> Summary {
 fn changes() -> Changes {
     let state = PartitionState {
         start: 1,
-        sealed: 5,
+        segments_end: 5,
         end: 9,
         epoch: 6,
         manifest: Some(reference(Kind::Manifest, 5)),
-        sealed_bytes: 0x61,
+        segments_bytes: 0x61,
         packed_bytes: 0x62,
         packed_since: 3,
         rewritten_at: 4,
@@ -340,7 +340,7 @@ fn contradictions_are_refused() {
     for (start, sealed, end) in [(-1, 0, 0), (2, 1, 3), (1, 3, 2)] {
         let mut changes = changes();
         changes.topics[0].partitions[0].1 =
-            PartitionState { start, sealed, end, ..Default::default() };
+            PartitionState { start, segments_end: sealed, end, ..Default::default() };
         assert!(contradicts(Summary::decode_whole(&point(&summary(), &changes))));
     }
     let mut bytes = unhex(POINT);

@@ -247,8 +247,9 @@ impl Reader {
     async fn manifest_of(&self, key: PartitionKey, offset: i64) -> Result<Rc<Manifest>, Error> {
         let unknown = || Error::Unavailable("this node has not read the catalog yet".to_owned());
         let state = self.0.catalog.borrow().as_ref().ok_or_else(unknown)?.partition(key).copied();
-        let object =
-            state.filter(|it| (it.start..it.sealed).contains(&offset)).and_then(|it| it.manifest);
+        let object = state
+            .filter(|it| (it.start..it.segments_end).contains(&offset))
+            .and_then(|it| it.manifest);
         self.manifest(&object.ok_or(Error::Gap)?).await
     }
 

@@ -217,10 +217,11 @@ async fn look_up_one(table: &PartitionTable, group: GroupId, ask: &OffsetQuery) 
         }
         LATEST_TIERED | EARLIEST_NOT_TIERED => {
             let partition = partition.borrow();
-            let state = partition
-                .in_bucket()
-                .filter(|it| partition.config().tiered_storage.is_enabled && it.start < it.sealed);
-            let offset = state.map(|it| it.sealed - i64::from(ask.timestamp == LATEST_TIERED));
+            let state = partition.in_bucket().filter(|it| {
+                partition.config().tiered_storage.is_enabled && it.start < it.segments_end
+            });
+            let offset =
+                state.map(|it| it.segments_end - i64::from(ask.timestamp == LATEST_TIERED));
             let at =
                 |offset| OffsetResponse::at(offset, -1, log.epoch_at(Offset(offset)).unwrap_or(-1));
             return offset.map_or(OffsetResponse::NONE, at);

@@ -193,7 +193,7 @@ impl Fill<'_> {
             let states = self.source.topics.get(&self.source_of(id))?.partitions.iter();
             Some(
                 states
-                    .map(|it| it.packed_bytes + if downloads { it.sealed_bytes } else { 0 })
+                    .map(|it| it.packed_bytes + if downloads { it.segments_bytes } else { 0 })
                     .sum::<u64>(),
             )
         };
@@ -250,7 +250,7 @@ impl Fill<'_> {
             (partition.borrow().key(), partition.borrow().config().clone());
         let key = (self.source_of(topic), number);
         let state = self.source.partition(key).copied().unwrap_or_default();
-        let first = if downloads(self.restore, &config) { state.start } else { state.sealed };
+        let first = if downloads(self.restore, &config) { state.start } else { state.segments_end };
         (key, Target { partition, term, state, first })
     }
 

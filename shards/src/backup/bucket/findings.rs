@@ -69,7 +69,7 @@ fn offsets_of(fault: &Fault, state: &PartitionState) -> Option<Span> {
     let span = match fault.segment {
         Some(segment) => Span::new(segment.base, segment.end),
         // Every verification reads the whole manifest, and retention reaches this offset last.
-        None => Span::new(state.sealed - 1, state.sealed),
+        None => Span::new(state.segments_end - 1, state.segments_end),
     };
     span?.within(state)
 }
@@ -112,7 +112,7 @@ async fn step(
     let Some(state) = state else { return Ok(Some(span)) };
     let store = bucket.store();
     let mut segments =
-        match Manifest::segments_within(store, &state, state.start..state.sealed).await {
+        match Manifest::segments_within(store, &state, state.start..state.segments_end).await {
             Err(error) if error.is_loss() => {
                 bucket.note_fault(broker, group, Fault::new(None, error));
                 return Ok(Some(span));

@@ -12,9 +12,9 @@ pub(crate) mod hold;
 mod messages;
 mod offsets;
 pub(crate) mod ownership;
+pub(crate) mod remote_segments;
 mod repair;
 pub(crate) mod scrub;
-pub(crate) mod sealing;
 pub(crate) mod tiered_storage;
 pub(crate) mod upload;
 mod upload_rate;
@@ -56,8 +56,8 @@ pub(crate) struct Bucket {
     following: Semaphore,
     cut: RefCell<Option<cut::Cut>>,
     /// Partitions whose local retention waits for a remote segment.
-    unsealed: RefCell<BTreeSet<GroupId>>,
-    remote_rewrites: RefCell<BTreeMap<GroupId, sealing::RemoteRewrite>>,
+    awaiting_segment_upload: RefCell<BTreeSet<GroupId>>,
+    remote_rewrites: RefCell<BTreeMap<GroupId, remote_segments::RemoteRewrite>>,
     /// The point at which the last remote rewrite of a partition has ended here, unless it was compacted since.
     rewritten_at: RefCell<BTreeMap<GroupId, u64>>,
     /// The number of compaction passes that run, and the partitions that they may be on.
@@ -108,7 +108,7 @@ impl Bucket {
             confirmed: RefCell::default(),
             following: Semaphore::new(1),
             cut: RefCell::default(),
-            unsealed: RefCell::default(),
+            awaiting_segment_upload: RefCell::default(),
             remote_rewrites: RefCell::default(),
             rewritten_at: RefCell::default(),
             compacting: RefCell::default(),

@@ -144,7 +144,7 @@ impl ScrubPass<'_> {
         let (store, group) = (self.bucket.store(), partition.borrow().identity().owner.group);
         let note = |fault| self.bucket.note_fault(self.broker, group, fault);
         let segments =
-            match Manifest::segments_within(store, &first, first.start..first.sealed).await {
+            match Manifest::segments_within(store, &first, first.start..first.segments_end).await {
                 Err(error) if error.is_loss() => {
                     note(Fault::new(None, error));
                     return Ok(());
@@ -221,7 +221,7 @@ async fn recheck(broker: Broker) {
                         matches!(check(bucket.store(), segment, Depth::Batches).await, Ok(None))
                     }
                     (Some(it), None) => {
-                        Manifest::segments_within(bucket.store(), &it, it.start..it.sealed)
+                        Manifest::segments_within(bucket.store(), &it, it.start..it.segments_end)
                             .await
                             .is_ok()
                     }

@@ -132,8 +132,8 @@ async fn local_log_start(
     let may_shrink = pending.point == newest + 1 || pending.upload_term != partition.term();
     let Some(state) = state.filter(|_| bucket.is_sound() && !may_shrink) else { return Ok(None) };
     let group = partition.identity().owner.group;
-    if state.sealed < wanted.0 {
-        bucket.ask_for_seal(group);
+    if state.segments_end < wanted.0 {
+        bucket.request_segment_upload(group);
     }
     let was_compacted = log.remote_start().is_none() && log.compacted().clean > log.log_start();
     if was_compacted && !bucket.is_rewritten(group, &state) {
@@ -144,7 +144,7 @@ async fn local_log_start(
     } else {
         let confirmed = bucket.confirmed.borrow();
         let before = confirmed.as_ref().and_then(|it| it.partition(partition.key()));
-        Offset(state.sealed.min(before.map_or(0, |it| it.sealed)))
+        Offset(state.segments_end.min(before.map_or(0, |it| it.segments_end)))
     };
     Ok(Some(wanted.min(limit)).filter(|start| *start > log.log_start()))
 }

@@ -1,6 +1,6 @@
 //! Uploads the partitions of one shard, from their ends in the catalog to those of a cut.
 //!
-//! A partition with much that is new writes remote segments (`sealing.rs`), and all others share packs. Only committed
+//! A partition with much that is new writes remote segments (`remote_segments.rs`), and all others share packs. Only committed
 //! batches are uploaded, and under new names, so an upload that no point takes leaves garbage at worst. If the store
 //! fails, no further object is begun, and those that are finished count.
 
@@ -265,10 +265,10 @@ impl Upload<'_> {
         let new_bytes =
             f64::from(first.block.bytes) * (end - from) as f64 / (first.block.end - from) as f64;
         let is_much = job.state.packed_bytes as f64 + new_bytes
-            >= self.bucket.options.sizes.seal_bytes as f64;
-        if is_much && job.state.sealed < job.note.stable {
-            self.seal(job).await?;
-            if job.state.sealed < job.note.stable {
+            >= self.bucket.options.sizes.segment_upload_bytes as f64;
+        if is_much && job.state.segments_end < job.note.stable {
+            self.upload_segments(job).await?;
+            if job.state.segments_end < job.note.stable {
                 return Ok(());
             }
         } else {
@@ -291,8 +291,9 @@ impl Upload<'_> {
         }
         let is_stale = start == local && self.may_lack_tombstones(job);
         if start < local {
-            let has_wrong = if job.is_backed_up { diverges } else { job.state.sealed > local };
-            if has_wrong || job.state.sealed < local {
+            let has_wrong =
+                if job.is_backed_up { diverges } else { job.state.segments_end > local };
+            if has_wrong || job.state.segments_end < local {
                 self.keep_below(job, local).await?;
             }
         } else if !job.is_backed_up {
@@ -303,8 +304,8 @@ impl Upload<'_> {
         let state = &mut job.state;
         if state.end <= start {
             *state = PartitionState::empty(start);
-        } else if state.sealed <= start {
-            (state.sealed, state.manifest, state.sealed_bytes) = (start, None, 0);
+        } else if state.segments_end <= start {
+            (state.segments_end, state.manifest, state.segments_bytes) = (start, None, 0);
         }
         state.start = state.start.max(start);
         if is_stale {
@@ -317,7 +318,8 @@ impl Upload<'_> {
     async fn pack_gap_batches(&self, job: &mut Job) {
         let (state, end) = (job.state, job.note.end);
         // The catalog keeps all packs from the oldest one that a partition needs.
-        let is_recent = self.age(state.packed_since) < self.bucket.options.sizes.seal_after;
+        let is_recent =
+            self.age(state.packed_since) < self.bucket.options.sizes.segment_upload_after;
         if state.end == end && state.epoch == GAP_BATCH_EPOCH && is_recent {
             return;
         }
@@ -341,7 +343,7 @@ impl Upload<'_> {
 
     async fn pack(&self, job: &mut Job, chunk: &Chunk) {
         let state = &mut job.state;
-        if state.sealed == state.end {
+        if state.segments_end == state.end {
             (state.packed_since, state.packed_bytes) = (self.born, 0);
         }
         self.in_pack.borrow_mut().entry(job.key).or_insert((state.end, state.epoch));
@@ -488,7 +490,7 @@ impl Job {
         }
         let Some(old) = catalog.partition(self.key) else { return };
         let needed_start = old.start.max(partition.log_start());
-        if self.state.sealed >= old.sealed && self.state.start <= needed_start {
+        if self.state.segments_end >= old.segments_end && self.state.start <= needed_start {
             return;
         }
         let has_moved = partition.remote().is_some_and(|it| it.offsets.end > self.local_log_start);
@@ -503,9 +505,9 @@ impl Job {
 
     /// Gives up the packed records from this offset on.
     fn cut_back(&mut self, end: i64, epoch: i32) {
-        if end <= self.state.sealed && self.state.sealed < self.state.end {
+        if end <= self.state.segments_end && self.state.segments_end < self.state.end {
             self.state = self.state.without_packs();
-        } else if (self.state.sealed..self.state.end).contains(&end) {
+        } else if (self.state.segments_end..self.state.end).contains(&end) {
             (self.state.end, self.state.epoch) = (end, epoch);
         }
     }
@@ -514,7 +516,7 @@ impl Job {
         let (missing, start) =
             (self.note.end - self.state.end, self.partition.borrow().log_start());
         let has_gap =
-            self.log.remote_start().is_some() && self.state.sealed < self.log.log_start().0;
+            self.log.remote_start().is_some() && self.state.segments_end < self.log.log_start().0;
         let reason = if let Some(loss) = self.loss {
             loss
         } else if missing > 0 || has_gap {

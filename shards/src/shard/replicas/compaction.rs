@@ -3,7 +3,7 @@
 //!
 //! Before a compaction pass, each replica, leader or not, asks all others. It keeps the entries that a live
 //! one lacks, and sets delete horizons only where all of them are compacted, dead ones included. The bucket counts
-//! as one more (`backup/bucket/sealing.rs`).
+//! as one more (`backup/bucket/remote_segments.rs`).
 
 use std::time::Duration;
 
@@ -139,7 +139,7 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
     let limits = CompactionLimits {
         stable: stable.min(pass.bounds.stable),
         replicated: others.replicated,
-        clean_elsewhere: others.clean.min(pass.bounds.sealed),
+        clean_elsewhere: others.clean.min(pass.bounds.segments_end),
         elsewhere_ms: others.wall_ms.unwrap_or(i64::MIN),
         key_map_bytes,
         bytes_per_s,
@@ -174,9 +174,10 @@ impl CompactionPass<'_> {
         let archive = broker.archive().filter(|_| is_copied || has_remote);
         let bounds = match archive {
             Some(archive) => archive.begin_compaction(broker, partition)?,
-            None => {
-                CompactionBounds { stable: all, sealed: if has_remote { Offset(0) } else { all } }
-            }
+            None => CompactionBounds {
+                stable: all,
+                segments_end: if has_remote { Offset(0) } else { all },
+            },
         };
         Some(CompactionPass { archive, bounds })
     }

@@ -36,8 +36,8 @@ const LONG_HISTORY: Duration = Duration::from_secs(3600);
 const SIZES: ObjectSizes = ObjectSizes {
     block_bytes: 1_000,
     object_bytes: 6_000,
-    seal_bytes: 3_000,
-    seal_after: Duration::from_secs(6),
+    segment_upload_bytes: 3_000,
+    segment_upload_after: Duration::from_secs(6),
     page_entries: 4,
 };
 const PAUSE: Duration = Duration::from_millis(200);

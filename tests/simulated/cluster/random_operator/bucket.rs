@@ -39,8 +39,8 @@ pub(super) fn with_bucket(options: Options, bucket: &Bucket) -> Options {
     let sizes = ObjectSizes {
         block_bytes: 4_000,
         object_bytes: 16_000,
-        seal_bytes: 8_000,
-        seal_after: Duration::from_secs(20),
+        segment_upload_bytes: 8_000,
+        segment_upload_after: Duration::from_secs(20),
         page_entries: 4,
     };
     let (history, usual) =

@@ -23,9 +23,12 @@ use crate::partition::Partition;
 use crate::shard::feature::CompactionBounds;
 use crate::shard::Broker;
 
-/// A compacted partition is rewritten when the bucket has twice its size, and after this many times `seal_after` if the
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::backup::bucket::sealing";
+
+/// A compacted partition is rewritten when the bucket has twice its size, and after this many times `segment_upload_after` if the
 /// bucket has more at all.
-const REWRITE_AFTER_SEALS: u32 = 24;
+const REWRITE_AFTER_UPLOADS: u32 = 24;
 /// One step of a remote rewrite replaces about this many remote segments.
 const REWRITTEN_AT_ONCE: u64 = 4;
 /// A remote rewrite or a cut is given up after this time, and ten intervals, without progress.
@@ -57,39 +60,39 @@ impl Written {
 
 impl Upload<'_> {
     /// Moves the end of the remote segments towards the last stable offset.
-    pub(crate) async fn seal(&self, job: &mut Job) -> Result<(), Failure> {
+    pub(crate) async fn upload_segments(&self, job: &mut Job) -> Result<(), Failure> {
         let mut manifest = self.manifest(job, false).await?;
         let Written { entries, epoch, outcome } =
-            self.write(job, job.state.sealed..job.note.stable, true).await;
-        let Some(sealed) = entries.last().map(|entry| entry.end) else { return outcome };
+            self.write(job, job.state.segments_end..job.note.stable, true).await;
+        let Some(segments_end) = entries.last().map(|entry| entry.end) else { return outcome };
         let bytes: u64 = entries.iter().map(|entry| entry.bytes).sum();
         manifest.segments.extend(entries);
         self.save(job, manifest).await?;
         let state = &mut job.state;
-        (state.sealed, state.packed_bytes) = (sealed, state.packed_bytes.saturating_sub(bytes));
-        if sealed >= state.end {
-            (state.end, state.epoch, state.packed_bytes) = (sealed, epoch, 0);
+        (state.segments_end, state.packed_bytes) = (segments_end, state.packed_bytes.saturating_sub(bytes));
+        if segments_end >= state.end {
+            (state.end, state.epoch, state.packed_bytes) = (segments_end, epoch, 0);
         }
         outcome
     }
 
-    /// What can wait: seals what has been in packs for long or is waited for, and rewrites remote segments.
+    /// What can wait: uploads as remote segments what has been in packs for long or is waited for, and rewrites remote segments.
     pub(crate) async fn tidy(&self, job: &mut Job) -> Result<(), Failure> {
         if !self.has_time() || !job.is_backed_up || job.state.end < job.note.end {
             return Ok(());
         }
-        // Partitions that were created together are not sealed together.
+        // Partitions that were created together do not upload their remote segments together.
         let share = 0.5 + (job.group.0.wrapping_mul(618) % 1000) as f64 / 1000.0;
         let is_old =
-            self.age(job.state.packed_since) >= self.bucket.options.sizes.seal_after.mul_f64(share);
-        let is_awaited = self.bucket.unsealed.borrow_mut().remove(&job.group)
-            || job.log.compacted().clean.0 > job.state.sealed;
-        if (is_old || is_awaited) && job.state.sealed < job.note.stable {
-            let sealed = self.seal(job).await;
-            if sealed.is_ok() && is_old && job.state.sealed == job.note.stable {
+            self.age(job.state.packed_since) >= self.bucket.options.sizes.segment_upload_after.mul_f64(share);
+        let is_awaited = self.bucket.awaiting_segment_upload.borrow_mut().remove(&job.group)
+            || job.log.compacted().clean.0 > job.state.segments_end;
+        if (is_old || is_awaited) && job.state.segments_end < job.note.stable {
+            let uploaded = self.upload_segments(job).await;
+            if uploaded.is_ok() && is_old && job.state.segments_end == job.note.stable {
                 self.pack_again(job).await?;
             }
-            sealed?;
+            uploaded?;
         }
         self.rewrite_remote_segments(job).await
     }
@@ -97,7 +100,7 @@ impl Upload<'_> {
     /// A partition that always has an open transaction would otherwise keep all packs.
     async fn pack_again(&self, job: &mut Job) -> Result<(), Failure> {
         let before = job.state;
-        job.state.end = before.sealed;
+        job.state.end = before.segments_end;
         let outcome = self.pack_rest(job).await;
         if job.state.end < before.end {
             job.state = before;
@@ -150,18 +153,18 @@ impl Upload<'_> {
             config.tiered_storage.is_enabled && !self.bucket.is_rewritten(job.group, state);
         let is_compacted =
             (config.cleanup.compact || is_awaited) && job.log.remote_start().is_none();
-        let has_all = (state.start + 1..=state.sealed).contains(&job.log.compacted().clean.0);
+        let has_all = (state.start + 1..=state.segments_end).contains(&job.log.compacted().clean.0);
         if !is_compacted || !has_all || self.bucket.compacting.borrow().1.contains(&job.group) {
             return None;
         }
         let (local, is_late) = (
             job.log.size_bytes(),
             self.age(state.rewritten_at)
-                >= self.bucket.options.sizes.seal_after * REWRITE_AFTER_SEALS,
+                >= self.bucket.options.sizes.segment_upload_after * REWRITE_AFTER_UPLOADS,
         );
         let is_due = is_awaited
-            || state.sealed_bytes > 2 * local
-            || (is_late && state.sealed_bytes + state.packed_bytes > local);
+            || state.segments_bytes > 2 * local
+            || (is_late && state.segments_bytes + state.packed_bytes > local);
         let began = running.map(|rewrite| rewrite.began).or(is_due.then_some(self.born))?;
         let until = self.broker.shard().now() + self.bucket.timeout();
         remote_rewrites.insert(job.group, RemoteRewrite { term: job.note.term, began, until });
@@ -173,7 +176,7 @@ impl Upload<'_> {
         let (shard, (point, time_ms)) = (self.broker.shard(), self.consistent);
         let kept_ms = job.partition.borrow().config().compaction.delete_retention_ms;
         let usual_ms = (PAUSE_INTERVALS * self.bucket.options.interval).as_millis() as i64;
-        job.log.compacted().clean.0 > job.state.sealed
+        job.log.compacted().clean.0 > job.state.segments_end
             && job.state.rewritten_at < point
             && shard.wall_ms().saturating_sub(time_ms) > kept_ms.max(usual_ms)
             && !shard.is_mutated(Mutation::TombstoneBeforeBackup)
@@ -216,7 +219,7 @@ impl Upload<'_> {
                 )))
             }
             Err(error) if error.is_loss() => {
-                tracing::error!(
+                tracing::error!(target: LOG_TARGET, 
                     "{}: {error}; what the disks have of the partition is uploaded again",
                     job.name()
                 );
@@ -329,11 +332,11 @@ impl Bucket {
             .borrow()
             .as_ref()
             .and_then(|cut| cut.notes.get(&group).map(|note| Offset(note.stable)));
-        let sealed = match partition.in_bucket().filter(|_| partition.remote().is_none()) {
+        let segments_end = match partition.in_bucket().filter(|_| partition.remote().is_none()) {
             _ if broker.shard().is_mutated(Mutation::TombstoneBeforeBackup) => all,
-            state => Offset(state.map_or(0, |state| state.sealed)),
+            state => Offset(state.map_or(0, |state| state.segments_end)),
         };
-        Some(CompactionBounds { stable: noted.unwrap_or(all), sealed })
+        Some(CompactionBounds { stable: noted.unwrap_or(all), segments_end })
     }
 
     /// For how long compaction waits for a remote rewrite or an upload that makes no progress.
@@ -347,7 +350,7 @@ impl Bucket {
     }
 
     /// Has the next upload write a remote segment of this partition, however short.
-    pub(super) fn ask_for_seal(&self, group: GroupId) {
-        self.unsealed.borrow_mut().insert(group);
+    pub(super) fn request_segment_upload(&self, group: GroupId) {
+        self.awaiting_segment_upload.borrow_mut().insert(group);
     }
 }
