@@ -1,7 +1,7 @@
 //! Which nodes the service records name, for a founding without `bootstrap_expect`. On shard 0.
 //!
 //! Nodes are counted, not records: two records may lead to one node. A node that has responded is remembered after
-//! its record has gone, because DNS that checks health shows each part of a cut network only itself. Plain state,
+//! its record has gone, because DNS that checks health shows each part of a partitioned network only itself. Plain state,
 //! without I/O.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -17,7 +17,7 @@ use wal::NodeId;
 use crate::faults::Faults;
 
 /// Nobody is at an address if nothing has come from there for so long. Shorter than the time after which the
-/// protocol forgets a node, or two halves of a cut network could take themselves for the whole.
+/// protocol forgets a node, or two halves of a partitioned network could take themselves for the whole.
 pub(crate) const SILENCE: Duration = Duration::from_millis(1100);
 const _: () = assert!(SILENCE.as_millis() < founding::MEMORY_MS);
 

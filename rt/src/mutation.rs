@@ -55,7 +55,7 @@ mutations! {
     /// A compacted segment replaces the old ones before it is synced.
     SegmentSwapBeforeSync,
     /// Transactions commit while the ends of partitions are noted for a point.
-    CommitDuringCut,
+    CommitDuringSnapshot,
     /// A tombstone gets its delete horizon before a remote segment has it.
     TombstoneBeforeBackup,
     /// Local retention deletes records that no remote segment has.

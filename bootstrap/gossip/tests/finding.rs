@@ -89,8 +89,8 @@ impl Ground {
         assert!(reached, "after {limit:?}, not {group:?} but {:?}", self.found.borrow());
     }
 
-    /// Cuts all links between two groups, or heals all.
-    fn cut(&self, some: &[usize], others: &[usize]) {
+    /// Blocks all links between two groups, or heals all.
+    fn block(&self, some: &[usize], others: &[usize]) {
         for (one, other) in some.iter().flat_map(|one| others.iter().map(move |it| (*one, *it))) {
             self.sim.block_link(self.node(one), self.node(other));
             self.sim.block_link(self.node(other), self.node(one));
@@ -131,11 +131,11 @@ fn lost_datagrams_hide_nobody_for_long() {
 }
 
 #[test]
-fn two_halves_of_a_cut_network_find_each_other_again() {
+fn two_halves_of_a_partitioned_network_find_each_other_again() {
     for_seeds(REPLAY, 4, |seed| {
         let ground = Ground::new(seed, 5, 0, |_| None);
         ground.await_group(&[1, 2, 3, 4, 5], seconds(1));
-        ground.cut(&[1, 2], &[3, 4, 5]);
+        ground.block(&[1, 2], &[3, 4, 5]);
         ground.await_group(&[1, 2], seconds(3));
         ground.await_group(&[3, 4, 5], seconds(3));
         ground.sim.run_for(seconds(ground.sim.random() % 100));
@@ -150,17 +150,17 @@ fn nodes_that_do_not_reach_each_other_do_not_lose_each_other() {
     for_seeds(REPLAY, 4, |seed| {
         let ground = Ground::new(seed, 3, 0, |_| None);
         ground.await_group(&[1, 2, 3], seconds(1));
-        ground.cut(&[2], &[3]);
+        ground.block(&[2], &[3]);
         let lost = ground.sim.run_until(|_| !ground.is_group(&[1, 2, 3]), seconds(60));
         assert!(!lost, "{:?}", ground.found.borrow());
     });
 }
 
-/// Both halves of a network that was cut before the nodes started know that there may be more.
+/// Both halves of a network that was partitioned before the nodes started know that there may be more.
 #[test]
 fn an_address_at_which_nobody_responds_is_named() {
     let ground = Ground::new(1, 3, 0, |_| None);
-    ground.cut(&[1], &[2, 3]);
+    ground.block(&[1], &[2, 3]);
     ground.sim.run_for(seconds(10));
     assert!(ground.found.borrow().values().all(BTreeSet::is_empty), "2 and 3 know only 1");
     assert_eq!(*ground.silent.borrow(), BTreeMap::from([(1, false)]), "1 has found itself there");

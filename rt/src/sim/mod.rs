@@ -76,7 +76,7 @@ pub struct SimOptions {
     /// The one-way delay of a segment: minimum and maximum.
     pub net_delay_ns: (u64, u64),
     /// The chance that the arrival of a segment breaks its connection.
-    pub net_cut_per_million: u32,
+    pub net_reset_per_million: u32,
     /// Divide written bytes into segments of random size, from one byte.
     pub net_fragment: bool,
     /// The chance that a datagram is lost; the chance that it arrives twice is the same.
@@ -92,7 +92,7 @@ impl Default for SimOptions {
             disk_bytes: 16 << 30,
             disk: DiskFaults::default(),
             net_delay_ns: (20_000, 200_000),
-            net_cut_per_million: 0,
+            net_reset_per_million: 0,
             net_fragment: true,
             datagram_loss_per_million: 0,
             tasks_per_turn_max: 4,
@@ -104,7 +104,7 @@ impl SimOptions {
     fn net_faults(&self) -> NetFaults {
         NetFaults {
             delay_ns: self.net_delay_ns,
-            cut_per_million: self.net_cut_per_million,
+            reset_per_million: self.net_reset_per_million,
             fragment: self.net_fragment,
             datagram_loss_per_million: self.datagram_loss_per_million,
         }
@@ -412,18 +412,18 @@ impl Simulation {
 
     /// Resets all connections between two nodes. A random part of the bytes in flight still
     /// arrives.
-    pub fn cut_connections(&self, a: NodeId, b: NodeId) {
+    pub fn reset_connections(&self, a: NodeId, b: NodeId) {
         let mut state = self.inner.state.borrow_mut();
         let state = &mut *state;
-        state.net.cut(a.index(), b.index(), &mut state.rng);
+        state.net.reset(a.index(), b.index(), &mut state.rng);
     }
 
     /// Changes the delay, and the chance of broken connections, for segments that are sent from now
     /// on.
-    pub fn set_network(&self, delay_ns: (u64, u64), cut_per_million: u32) {
+    pub fn set_network(&self, delay_ns: (u64, u64), reset_per_million: u32) {
         let faults = &mut self.inner.state.borrow_mut().net_faults;
         faults.delay_ns = delay_ns;
-        faults.cut_per_million = cut_per_million;
+        faults.reset_per_million = reset_per_million;
     }
 
     /// Sends everything from one node to another over this link from now on, in place of the delay that all

@@ -32,7 +32,7 @@ pub(super) struct Later {
 pub(super) struct NetFaults {
     pub(super) delay_ns: (u64, u64),
     /// The chance, in millionths, that a segment's arrival breaks its connection.
-    pub(super) cut_per_million: u32,
+    pub(super) reset_per_million: u32,
     /// Divide written bytes into segments of random size, from one byte. Otherwise each write is
     /// one segment.
     pub(super) fragment: bool,
@@ -222,13 +222,13 @@ impl Network {
             return end.flight.front().map(|(at, _)| Later { at: *at, conn: id, to });
         }
         let (_, segment) = end.flight.pop_front()?;
-        let cut = faults.cut_per_million > 0
+        let reset = faults.reset_per_million > 0
             && matches!(segment, Segment::Data(_))
-            && rng.u32(..1_000_000) < faults.cut_per_million;
+            && rng.u32(..1_000_000) < faults.reset_per_million;
         match segment {
             Segment::Data(bytes) => {
                 end.flight_bytes -= bytes.len();
-                let keep = if cut { rng.usize(..=bytes.len()) } else { bytes.len() };
+                let keep = if reset { rng.usize(..=bytes.len()) } else { bytes.len() };
                 if !end.gone {
                     end.take(bytes.slice(..keep));
                 } else if !end.silent {
@@ -239,7 +239,7 @@ impl Network {
             Segment::End => end.end(),
             Segment::Reset => conn.fail(to),
         }
-        if cut {
+        if reset {
             conn.fail(0);
             conn.fail(1);
         }
@@ -399,7 +399,7 @@ impl Network {
 
     /// Breaks every connection between two nodes. A random part of the bytes in flight still
     /// arrives.
-    pub(super) fn cut(&mut self, a: usize, b: usize, rng: &mut fastrand::Rng) {
+    pub(super) fn reset(&mut self, a: usize, b: usize, rng: &mut fastrand::Rng) {
         for conn in self.conns.values_mut() {
             let nodes = (conn.ends[0].node, conn.ends[1].node);
             if nodes != (a, b) && nodes != (b, a) {

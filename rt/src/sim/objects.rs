@@ -3,7 +3,7 @@
 //! Every request takes some time, and takes effect in the middle of it. With [`BucketFaults`] a request
 //! can also be refused, lose its response, take effect long after its caller has given up, or return
 //! bytes that are cut or flipped. It can also have the limits of real stores: a slow link, throttling, short
-//! pages, and a rate for each name. Each client can be cut off by itself.
+//! pages, and a rate for each name. Each client can be isolated by itself.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -58,7 +58,7 @@ pub(crate) struct BucketCounts {
 #[derive(Clone, Debug, Default)]
 pub struct Bucket {
     store: Arc<Mutex<Store>>,
-    is_cut_off: Arc<AtomicBool>,
+    is_isolated: Arc<AtomicBool>,
     progress: ObjectProgress,
 }
 
@@ -91,8 +91,8 @@ impl Bucket {
     }
 
     /// While this holds, the requests of this client get no response.
-    pub fn cut_off(&self, is_cut_off: bool) {
-        self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
+    pub fn set_isolated(&self, is_isolated: bool) {
+        self.is_isolated.store(is_isolated, Ordering::Relaxed);
     }
 
     pub fn set_faults(&self, faults: BucketFaults) {
@@ -126,7 +126,7 @@ impl Bucket {
             let spread_us = faults.latency.as_micros() as u64 / 4 + 1000;
             let half = (faults.latency + Duration::from_micros(shard.random() % spread_us)) / 2;
             shard.sleep(half).await;
-            if bucket.is_cut_off.load(Ordering::Relaxed) || happens(&shard, faults.stalls) {
+            if bucket.is_isolated.load(Ordering::Relaxed) || happens(&shard, faults.stalls) {
                 return std::future::pending().await;
             }
             bucket.store().arrive();

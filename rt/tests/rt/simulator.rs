@@ -487,9 +487,9 @@ fn echo_simulation(seed: u64, options: SimOptions, rounds: u32) -> (Simulation, 
 }
 
 #[test]
-fn clients_get_through_cuts_partitions_and_crashes() {
+fn clients_get_through_resets_partitions_and_crashes() {
     for seed in 0..20 {
-        let options = SimOptions { net_cut_per_million: 20_000, ..SimOptions::default() };
+        let options = SimOptions { net_reset_per_million: 20_000, ..SimOptions::default() };
         let (sim, server, client) = echo_simulation(seed, options, 300);
         for round in 0..6 {
             sim.run_for(Duration::from_millis(5 + sim.random() % 20));
@@ -497,7 +497,7 @@ fn clients_get_through_cuts_partitions_and_crashes() {
                 0 => sim.crash(server, CrashKind::Kill),
                 1 => sim.block_link(server, client),
                 2 => sim.block_link(client, server),
-                3 => sim.cut_connections(server, client),
+                3 => sim.reset_connections(server, client),
                 4 => sim.crash(server, CrashKind::PowerCut),
                 _ => {}
             }
@@ -602,7 +602,7 @@ fn names_resolve_as_the_simulation_defines() {
 #[test]
 fn a_seed_decides_everything() {
     let run = |seed| {
-        let options = SimOptions { net_cut_per_million: 5_000, ..SimOptions::default() };
+        let options = SimOptions { net_reset_per_million: 5_000, ..SimOptions::default() };
         let (sim, server, client) = echo_simulation(seed, options, 100);
         sim.crash_after_polls(server, 200, CrashKind::PowerCut);
         assert!(sim.run_until(|w| !w.is_running(server), HOUR));

@@ -53,7 +53,7 @@ pub trait CoordinatorLog {
     fn read(&self, offset: i64, max_bytes: usize) -> LocalFuture<Result<Vec<Bytes>, String>>;
 
     /// Whether this replica still leads. If so, everything that any leader has committed before this call
-    /// was given to it: a leader that was paused or cut off may have been replaced without knowing it.
+    /// was given to it: a leader that was paused or isolated may have been replaced without knowing it.
     fn is_leader(&self) -> LocalFuture<bool>;
 
     /// How the transaction has ended that has this producer's batch at this offset; None if it is open.

@@ -1,7 +1,7 @@
 //! An established connection, both directions at once, until it ends.
 //!
 //! The node that has opened it sends pings, and each side closes it if nothing arrives for a while.
-//! So a peer that has lost power, or a link that is cut in one direction, is noticed much earlier
+//! So a peer that has lost power, or a link that is blocked in one direction, is noticed much earlier
 //! than by TCP, which needs many minutes. One task serves a connection; it holds no borrow across
 //! an await.
 

@@ -103,7 +103,7 @@ pub trait Admin {
     /// The leader of a group, `__meta` included, as far as this shard knows. Never waits.
     fn leadership(&self, group: GroupId) -> Leadership;
 
-    /// Who probably leads a partition that this node has led, if this node is cut off from the others. Some
+    /// Who probably leads a partition that this node has led, if this node is isolated from the others. Some
     /// clients ask the node again that they have asked last: "no leader" would keep them here.
     fn probable_leader(&self, _: GroupId) -> Option<NodeId> {
         None

@@ -1,6 +1,6 @@
-//! One cycle of the backup: cuts the cluster, has the leaders upload, and says what the next point changes.
+//! One cycle of the backup: takes a snapshot of the cluster, has the leaders upload, and says what the next point changes.
 //!
-//! A point is *consistent* if every partition has had a confirmed leader at the cut, and has been uploaded up to it.
+//! A point is *consistent* if every partition has had a confirmed leader at the cluster snapshot, and has been uploaded up to it.
 //! One whose majority is on cleanly stopped nodes needs neither (`bucket/frozen.rs`).
 //! For a partition of `__transaction_state` the first is enough: that topic is not copied, because a restore aborts
 //! all transactions that are open.
@@ -14,7 +14,7 @@ use metadata::{Image, NodeId, Partition, State, Topic, OWNERSHIP_LEVEL};
 use wal::GroupId;
 
 use crate::backup::bucket::calls::{self, NoUpload, Standings};
-use crate::backup::bucket::cut::Step;
+use crate::backup::bucket::cluster_snapshot::Step;
 use crate::backup::bucket::upload::{self, Behind};
 use crate::backup::bucket::Bucket;
 use crate::shard::Broker;
@@ -23,7 +23,7 @@ use crate::shard::Broker;
 const PARTITIONS_AT_ONCE: usize = 1024;
 
 pub(super) struct Cycle {
-    /// The metadata at the cut.
+    /// The metadata at the cluster snapshot.
     pub state: State,
     pub changes: Changes,
     /// The reason of the first one names its partition.
@@ -35,7 +35,7 @@ pub(super) struct Cycle {
 /// `None` if this node does not lead `__meta` any more.
 pub(super) async fn run(broker: &Broker, catalog: &Catalog) -> Option<Cycle> {
     let (id, all) = (broker.shard().random(), calls::live_nodes(broker));
-    let state = cut(broker, id, &all).await?;
+    let state = take_cluster_snapshot(broker, id, &all).await?;
     let standings = rt::join_all(all.iter().map(|node| calls::standings(broker, *node, id))).await;
     let standings = all.iter().zip(standings).filter_map(|(node, it)| Some((*node, it?))).collect();
     let image = state.image();
@@ -78,7 +78,7 @@ pub(super) async fn run(broker: &Broker, catalog: &Catalog) -> Option<Cycle> {
 }
 
 /// Has all nodes note the ends of their partitions, with all or nothing of each commit. Returns the metadata of that moment.
-async fn cut(broker: &Broker, id: u64, all: &[NodeId]) -> Option<State> {
+async fn take_cluster_snapshot(broker: &Broker, id: u64, all: &[NodeId]) -> Option<State> {
     let mut nodes = all.to_vec();
     let mut take = async |step| {
         let taken =
@@ -181,7 +181,7 @@ fn is_empty(partition: &Partition, standings: &BTreeMap<NodeId, Standings>) -> b
     partition.moving.is_none() && others.count() < partition.needed_in_sync(0)
 }
 
-/// Lists the topics that exist both at the cut and now, as far as they differ from the catalog.
+/// Lists the topics that exist both at the cluster snapshot and now, as far as they differ from the catalog.
 fn list_changes(
     catalog: &Catalog,
     (image, now): (&Image, &Image),

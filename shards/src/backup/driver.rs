@@ -64,7 +64,7 @@ pub(super) async fn run(broker: Broker) {
         // Each step of a restore may need a point.
         let restore = broker.controller().image().restore().cloned();
         let mut served = Served::take(bucket);
-        // A point after the last one would be cut while nodes stop, and would not be consistent.
+        // A point after the last one would have its snapshot taken while nodes stop, and would not be consistent.
         let is_due = (shard.now() >= due || restore != known) && !bucket.has_last_point(None);
         if !decides(broker) || (!is_due && served.is_empty()) {
             drop(served);

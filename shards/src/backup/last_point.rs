@@ -213,7 +213,7 @@ impl Served {
         self.requests.is_empty()
     }
 
-    /// To be called before the cut.
+    /// To be called before the cluster snapshot.
     pub(crate) async fn hold_writes(&mut self, broker: &Broker) {
         if self.is_empty() {
             return;

@@ -1,7 +1,7 @@
 //! How far each member has enabled TLS between nodes, when an operator asks. It changes nothing.
 //!
 //! A node in the mode `allowed` does not use its certificate yet, so a wrong one would show only at
-//! the next step, when it cuts nodes off. Therefore each node also tries TLS with each other one.
+//! the next step, when it isolates nodes. Therefore each node also tries TLS with each other one.
 //! Any shard asks, and shard 0 responds.
 
 use std::time::Duration;

@@ -34,7 +34,7 @@ pub struct Timings {
     /// How long a request waits for the markers of its producer's previous transaction.
     pub markers_wait: Duration,
     /// A point of the backup does not wait for a commit whose markers take longer than this.
-    pub cut_markers_wait: Duration,
+    pub snapshot_markers_wait: Duration,
 }
 
 impl Timings {
@@ -53,7 +53,7 @@ impl Timings {
             chunk_bytes: bytes_in(round_trip, 100_000_000)
                 .clamp(log::CHUNK_BYTES, log::CHUNK_MAX_BYTES),
             markers_wait: at_least(100, 5),
-            cut_markers_wait: at_least(400, 5),
+            snapshot_markers_wait: at_least(400, 5),
         }
     }
 
@@ -85,7 +85,7 @@ mod tests {
             near.probe_period,
             near.response_wait,
             near.markers_wait,
-            near.cut_markers_wait,
+            near.snapshot_markers_wait,
             near.election_timeout(),
         ];
         assert_eq!(times.map(|time| time.as_millis()), [70, 200, 50, 100, 400, 1000]);

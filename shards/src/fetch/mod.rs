@@ -210,7 +210,7 @@ async fn read_partition(
     };
     let mut checked = check(&partition.borrow(), item);
     if partition.borrow().is_leader() && is_denied(&checked) {
-        // Another leader may have committed those records while this one was paused or cut off. The consumer
+        // Another leader may have committed those records while this one was paused or isolated. The consumer
         // would go on elsewhere, and miss records or read them again.
         if !confirm_leader(&partition).await {
             return FetchedPartition::failed(item.slot, ErrorCode::NotLeaderOrFollower);

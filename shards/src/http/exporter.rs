@@ -86,7 +86,7 @@ async fn is_reporter(broker: &Broker, until: Instant) -> bool {
         let image = broker.image();
         if !nodes.unreachable(&image).1 {
             // If the other nodes have stopped, one of the rest reports the outage. If they may only
-            // be cut off, they may have a controller.
+            // be isolated, they may have a controller.
             let first = image.brokers().map(|node| node.id).find(|node| nodes.is_alive(*node));
             return first == Some(broker.node_id())
                 && !nodes.others_may_elect(&nodes.voters(&image));

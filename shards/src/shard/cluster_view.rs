@@ -104,7 +104,7 @@ impl ClusterView {
     fn last_leadership(&self, group: GroupId) -> Leadership {
         let (image, nodes) = (self.metadata.image(), &self.nodes);
         let last = nodes.last_leaders().term(group);
-        // A node that is cut off hears of no successor.
+        // A node that is isolated hears of no successor.
         let is_transferring = |_: &Term| {
             nodes.last_leaders().awaits_successor(group, self.shard.now())
                 && nodes.unreachable(&image).1

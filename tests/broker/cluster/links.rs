@@ -50,7 +50,7 @@ impl Links {
     }
 
     /// Nothing passes between two nodes. Both still reach the third.
-    pub fn cut(&self, one: usize, other: usize) {
+    pub fn block(&self, one: usize, other: usize) {
         self.held.lock().unwrap().extend([(one, other), (other, one)]);
     }
 

@@ -135,7 +135,7 @@ fn nothing_acknowledged_is_lost_under_any_fault() {
     }
     pause_leader(&mut cluster, &load);
     isolate_leader(&mut cluster, &load);
-    cut_one_link(&cluster, &load);
+    block_one_link(&cluster, &load);
     restart_in_turn(&mut cluster, &load);
     kill_all(&mut cluster, &load);
     judge(&cluster, load);
@@ -199,10 +199,10 @@ fn isolate_leader(cluster: &mut Cluster, load: &Load) {
 }
 
 /// Two nodes do not reach each other. Each is still a majority with the third, so records are acknowledged.
-fn cut_one_link(cluster: &Cluster, load: &Load) {
+fn block_one_link(cluster: &Cluster, load: &Load) {
     cluster.wait_until_in_sync(TOPIC);
     tell("the link between nodes 1 and 2 is cut");
-    cluster.links.cut(1, 2);
+    cluster.links.block(1, 2);
     thread::sleep(ABSENCE);
     cluster.wait_for_partitions(3, TOPIC, |it| {
         it.leader > 0 && it.in_sync.len() == 2 || it.leader == 3

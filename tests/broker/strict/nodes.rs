@@ -97,7 +97,7 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
         );
     }
     eventually("it is strict", || profile("GET", "") == "strict");
-    // A renewal with the certificate of another cluster, node or authority would cut the node off.
+    // A renewal with the certificate of another cluster, node or authority would isolate the node.
     std::fs::create_dir(directory.join("namesake")).unwrap();
     std::fs::copy(directory.join("certs/node.name"), directory.join("namesake/node.name")).unwrap();
     certs(&directory, "--dir namesake");

@@ -1,4 +1,4 @@
-//! What clients see of a cluster while its nodes stop, die, are cut off and return.
+//! What clients see of a cluster while its nodes stop, die, are isolated and return.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

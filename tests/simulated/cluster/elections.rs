@@ -121,10 +121,10 @@ fn followers_serve_consumers() {
     });
 }
 
-/// A follower that is cut off gives what it has. Then it sends consumers away, instead of saying that there is no
+/// A follower that is isolated gives what it has. Then it sends consumers away, instead of saying that there is no
 /// more.
 #[test]
-fn a_follower_that_is_cut_off_does_not_end_the_log() {
+fn a_follower_that_is_isolated_does_not_end_the_log() {
     let cluster = with_records(7, 4);
     cluster.isolate(3);
     cluster.client(|client| async move {
@@ -152,7 +152,7 @@ fn a_follower_that_is_cut_off_does_not_end_the_log() {
     });
 }
 
-/// A leader that is cut off takes records that nobody else gets, and its successor puts others at their offsets.
+/// A leader that is isolated takes records that nobody else gets, and its successor puts others at their offsets.
 /// Consumers that read from it before, during and after the truncation get only the committed ones.
 #[test]
 fn a_follower_that_is_truncated_serves_only_committed_records() {
@@ -222,9 +222,9 @@ fn a_node_that_is_left_alone_refuses_writes_and_serves_reads() {
     });
 }
 
-/// A leader that is cut off gives way: the others have elected a new one, and clients must look for it.
+/// A leader that is isolated gives way: the others have elected a new one, and clients must look for it.
 #[test]
-fn a_leader_that_is_cut_off_gives_way() {
+fn a_leader_that_is_isolated_gives_way() {
     let cluster = with_records(5, 2);
     let isolated = 2;
     cluster.isolate(isolated);
@@ -245,7 +245,7 @@ fn a_leader_that_is_cut_off_gives_way() {
     });
 }
 
-/// A leader that is cut off has been replaced without knowing it. It must not respond with offsets that are
+/// A leader that is isolated has been replaced without knowing it. It must not respond with offsets that are
 /// older than those that the new coordinator has acknowledged: a consumer would read records again.
 #[test]
 fn committed_offsets_never_go_back() {

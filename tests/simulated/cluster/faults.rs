@@ -1,7 +1,7 @@
 //! Clusters of three and five nodes under random faults, with clients that go on all the time.
 //!
 //! A seed decides the faults: nodes are killed, lose their power, are paused, stop in order; all lose their
-//! power at once; links are cut, in one direction, in part, or again and again; disks are slow or full; clocks
+//! power at once; links are blocked, in one direction, in part, or again and again; disks are slow or full; clocks
 //! jump. Afterwards the cluster is left alone: all clients must get their responses, and [`History`] judges
 //! every replica.
 //! `tests/simulate.sh` runs as many seeds as asked.
@@ -135,7 +135,7 @@ impl Stage {
             4 => self.crash_at_any_moment(self.any_node())?,
             5 => self.cluster.sim.pause(self.cluster.node(self.any_node())),
             6 => self.cluster.isolate(self.any_node()),
-            7..=8 => self.cut_links(),
+            7..=8 => self.block_links(),
             9 => self.flap()?,
             10 => self.slow_disk(),
             11 => self.fill(&self.cluster.disk(self.any_node())),
@@ -190,8 +190,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Each direction of each link is cut with a chance of its own.
-    pub fn cut_links(&self) {
+    /// Each direction of each link is blocked with a chance of its own.
+    pub fn block_links(&self) {
         let chances = self.below(2, 4);
         for from in 1..=self.nodes {
             for to in (1..=self.nodes).filter(|to| *to != from) {
@@ -202,7 +202,7 @@ impl Stage {
         }
     }
 
-    /// A link that is cut and healed again and again.
+    /// A link that is blocked and healed again and again.
     pub fn flap(&self) -> Result<(), String> {
         let (one, other) = (self.any_node(), self.any_node());
         for _ in 0..self.below(2, 6) {

@@ -89,7 +89,7 @@ fn produce_spoiled(cluster: &Cluster, bytes: usize, spoil: impl Fn()) -> i16 {
     cluster.sim.run_for(SECOND / 10);
     spoil();
     for node in [2, 3] {
-        cluster.sim.cut_connections(cluster.node(1), cluster.node(node));
+        cluster.sim.reset_connections(cluster.node(1), cluster.node(node));
     }
     cluster.sim.heal_all();
     producing.finish(&cluster.sim, LIMIT)

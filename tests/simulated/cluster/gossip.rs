@@ -67,11 +67,11 @@ fn nodes_that_are_told_one_of_them_found_a_cluster() {
 
 /// Each half has as many nodes as are to found a cluster.
 #[test]
-fn two_halves_of_a_cut_network_found_nothing() {
-    for cut_ms in [0, 300, 2_000] {
+fn two_halves_of_a_partitioned_network_found_nothing() {
+    for partitioned_ms in [0, 300, 2_000] {
         let starts = [Duration::from_millis(100); 6];
-        let cluster = Cluster::with_options(cut_ms, &starts, gossiping(&[1, 4]));
-        cluster.sim.run_for(Duration::from_millis(cut_ms));
+        let cluster = Cluster::with_options(partitioned_ms, &starts, gossiping(&[1, 4]));
+        cluster.sim.run_for(Duration::from_millis(partitioned_ms));
         for (one, other) in (1..=3).flat_map(|one| (4..=6).map(move |other| (one, other))) {
             cluster.block(one, other);
             cluster.block(other, one);

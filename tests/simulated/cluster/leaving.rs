@@ -172,18 +172,18 @@ fn a_dead_node_loses_its_vote_before_a_node_that_leaves() {
     }
 }
 
-/// It was away or cut off while it was removed, and nobody lists anybody.
+/// It was away or isolated while it was removed, and nobody lists anybody.
 #[test]
 fn a_node_finds_out_that_it_was_removed() {
-    for is_cut_off in [true, false] {
+    for is_isolated in [true, false] {
         let cluster = four(5);
-        match is_cut_off {
+        match is_isolated {
             true => cluster.isolate(3),
             false => cluster.crash(3, CrashKind::Kill),
         }
         cluster.sim.run_for(Duration::from_secs(5));
         cluster.client(|client| async move { client.unregister(1, 3).await });
-        match is_cut_off {
+        match is_isolated {
             true => cluster.sim.heal_all(),
             false => cluster.restart(3),
         }

@@ -1,4 +1,4 @@
-//! Links that are cut in one direction, in part, or again and again: whoever can form a majority elects, and
+//! Links that are blocked in one direction, in part, or again and again: whoever can form a majority elects, and
 //! keeps its leader. No partition refuses records for more than two seconds, and there is no storm of
 //! elections, neither then nor when the links are whole again.
 
@@ -15,7 +15,7 @@ use net::builder::BatchBuilder;
 
 /// The longest time in which a partition takes no record.
 const GAP_MAX: Duration = Duration::from_secs(2);
-/// For each partition: one when the links are cut, one when its first replica leads again.
+/// For each partition: one when the links are blocked, one when its first replica leads again.
 const ELECTIONS_MAX: i32 = 2;
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
 const TIME: Duration = Duration::from_secs(5);
@@ -113,8 +113,8 @@ impl Watched {
         }
     }
 
-    /// Cuts links, given as (from, to), then heals them.
-    fn cut(&self, what: &str, links: &[(usize, usize)]) {
+    /// Blocks links, given as (from, to), then heals them.
+    fn block(&self, what: &str, links: &[(usize, usize)]) {
         self.judge(what, |cluster| links.iter().for_each(|(from, to)| cluster.block(*from, *to)));
         self.judge(&format!("{what}, healed"), |cluster| cluster.sim.heal_all());
     }
@@ -129,21 +129,21 @@ fn between(some: &[usize], others: &[usize]) -> Vec<(usize, usize)> {
 #[test]
 fn three_nodes_keep_their_leaders_without_one_link() {
     let watched = Watched::new(1, 3);
-    watched.cut("one link of three", &between(&[1], &[2]));
-    watched.cut("one direction of one link", &[(3, 1)]);
+    watched.block("one link of three", &between(&[1], &[2]));
+    watched.block("one direction of one link", &[(3, 1)]);
 }
 
 #[test]
 fn a_node_that_is_only_heard_or_only_hears_is_replaced() {
     let watched = Watched::new(2, 3);
-    watched.cut("node 1 is not heard", &[(1, 2), (1, 3)]);
-    watched.cut("node 2 does not hear", &[(1, 2), (3, 2)]);
+    watched.block("node 1 is not heard", &[(1, 2), (1, 3)]);
+    watched.block("node 2 does not hear", &[(1, 2), (3, 2)]);
 }
 
 #[test]
 fn five_nodes_in_two_majorities_keep_their_leaders() {
     let watched = Watched::new(3, 5);
-    watched.cut("{1,2,3} and {3,4,5}", &between(&[1, 2], &[4, 5]));
+    watched.block("{1,2,3} and {3,4,5}", &between(&[1, 2], &[4, 5]));
 }
 
 #[test]

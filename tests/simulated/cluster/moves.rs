@@ -131,7 +131,7 @@ fn a_new_replica_has_no_vote_until_it_has_the_records() {
     });
 }
 
-/// A node that was cut off learns at once that its replica has gone and that it has a new one.
+/// A node that was isolated learns at once that its replica has gone and that it has a new one.
 #[test]
 fn a_replica_returns_to_a_node_that_did_not_see_it_go() {
     for_seeds(3, |seed| {

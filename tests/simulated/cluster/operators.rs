@@ -154,7 +154,7 @@ fn internal_topics_grow_with_the_cluster() {
     });
 }
 
-/// How long partitions have no leader when theirs is cut off from the others.
+/// How long partitions have no leader when theirs is isolated from the others.
 fn gap(tune: fn(&mut Options)) -> Duration {
     let cluster = Cluster::tuned(7, &[Duration::ZERO; 3], tune);
     cluster.await_starts(1);

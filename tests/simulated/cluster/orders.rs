@@ -109,7 +109,7 @@ fn nodes_join_when_they_are_told_to() {
 /// A founder has lost its disk, is started as before, and reaches nobody for a minute. It knows the others from the
 /// list, or because it is to ask them first.
 #[test]
-fn a_founder_that_knows_others_founds_nothing_while_it_is_cut_off() {
+fn a_founder_that_knows_others_founds_nothing_while_it_is_isolated() {
     let asking = |node, nodes| {
         let mut options = joining(node, nodes);
         if node == 1 {

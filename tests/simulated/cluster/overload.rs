@@ -98,9 +98,9 @@ fn many_idle_partitions_recover_from_overlapping_faults() {
                     0 => cluster.crash(node, CrashKind::Kill),
                     1 => cluster.crash(node, CrashKind::PowerCut),
                     2 => cluster.isolate(node),
-                    _ => {
-                        cluster.sim.cut_connections(cluster.node(node), cluster.node(node % 3 + 1))
-                    }
+                    _ => cluster
+                        .sim
+                        .reset_connections(cluster.node(node), cluster.node(node % 3 + 1)),
                 }
                 cluster.sim.run_for(Duration::from_millis(1 << (cluster.sim.random() % 12)));
             }

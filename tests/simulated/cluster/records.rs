@@ -100,7 +100,7 @@ fn a_node_that_restarts_or_cannot_read_the_records_waits_anew() {
 
 /// DNS that checks health shows each half only itself.
 #[test]
-fn two_halves_of_a_cut_network_found_nothing_when_their_records_shrink() {
+fn two_halves_of_a_partitioned_network_found_nothing_when_their_records_shrink() {
     let cluster = Cluster::with_options(4, &[Duration::ZERO; 6], counting);
     show(&cluster, &ALL, &ALL);
     stays_unfounded(&cluster, seconds(5));

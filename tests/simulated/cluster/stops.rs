@@ -84,7 +84,7 @@ fn an_unused_grant_outlasts_the_controller_and_expires() {
 }
 
 #[test]
-fn only_the_node_that_is_cut_off_may_stop_unless_an_operator_insists() {
+fn only_the_node_that_is_isolated_may_stop_unless_an_operator_insists() {
     let cluster = cluster(1, 3);
     cluster.isolate(3);
     // Nobody has noticed it yet.

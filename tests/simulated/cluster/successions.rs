@@ -47,7 +47,7 @@ pub async fn send(client: &ClusterClient, node: usize, sequence: i32) -> i16 {
     client.produce_batch(node, "spread", 0, batch.record(0, None, Some(value.as_bytes()))).await.0
 }
 
-/// A leader that is cut off takes a batch that nobody else gets. Its successor has the batch replaced by others. When
+/// A leader that is isolated takes a batch that nobody else gets. Its successor has the batch replaced by others. When
 /// the first node leads again, the producer sends that batch once more: it is new, although the node has seen it.
 fn retried_at_an_old_leader(seed: u64, mutation: Option<Mutation>) {
     let cluster = founded(seed, mutation);
@@ -109,7 +109,7 @@ async fn write_long(client: &ClusterClient, node: usize, word: &str) -> bool {
     client.produce(node, "spread", 0, &word.repeat(LONG / word.len())).await.0 == 0
 }
 
-/// A leader that is cut off has a long batch in its segment that nobody else gets. Its successor's batch belongs in the
+/// A leader that is isolated has a long batch in its segment that nobody else gets. Its successor's batch belongs in the
 /// same place, and the power fails as soon as it is there. The log must not point to that place any more.
 fn power_lost_when_a_place_changes(seed: u64, mutation: Option<Mutation>) {
     let cluster = founded(seed, mutation);

@@ -105,7 +105,7 @@ fn run(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
             }
             2 => stage.cluster.sim.pause(stage.cluster.node(stage.any_node())),
             3 => stage.cluster.isolate(stage.any_node()),
-            4 => stage.cut_links(),
+            4 => stage.block_links(),
             5 => stage.flap()?,
             6 => stage.slow_disk(),
             7 => stage.fill(&stage.cluster.disk(stage.any_node())),

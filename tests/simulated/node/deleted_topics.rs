@@ -82,7 +82,7 @@ async fn delete(client: &mut Client) -> i16 {
 /// The power goes at each boundary of a write between the request for a deletion and its response, and
 /// for a while after it. Then there is another topic of that name, and its group begins anew.
 #[test]
-fn a_group_begins_anew_wherever_the_deletion_of_its_topic_was_cut_off() {
+fn a_group_begins_anew_wherever_the_deletion_of_its_topic_was_interrupted() {
     let (sim, node, address, _) = simulation(1);
     run_client(&sim, address, async |shard, client| {
         create(client).await;

@@ -28,7 +28,7 @@ impl Stage {
         match self.below(0, 15) {
             0..=5 => self.crash(),
             6..=7 => self.stop_in_order(),
-            8 => self.cut_connections(),
+            8 => self.reset_connections(),
             9 => self.cut_at_any_byte(),
             10 => self.slow_disk(),
             11 => self.failing_write(),
@@ -140,11 +140,11 @@ impl Stage {
         Ok(())
     }
 
-    fn cut_connections(&mut self) -> Result<(), Violation> {
+    fn reset_connections(&mut self) -> Result<(), Violation> {
         for _ in 0..self.below(1, 6) {
             let place = self.below(1, self.nodes.len() as u64 - 1) as usize;
-            self.sim.cut_connections(self.node, self.nodes[place]);
-            self.report.cuts += 1;
+            self.sim.reset_connections(self.node, self.nodes[place]);
+            self.report.connection_resets += 1;
             let pause_ms = self.below(1, 60);
             self.run_for(pause_ms)?;
         }

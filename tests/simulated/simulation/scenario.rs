@@ -79,7 +79,7 @@ pub struct Report {
     pub fail_stops: u64,
     pub full_disks: u64,
     pub clock_jumps: u64,
-    pub cuts: u64,
+    pub connection_resets: u64,
     pub generations: u64,
     /// Records that were deleted.
     pub deleted: u64,
@@ -110,7 +110,7 @@ impl Report {
             ("fail-stops", &mut self.fail_stops),
             ("full disks", &mut self.full_disks),
             ("jumps of the clock", &mut self.clock_jumps),
-            ("cut connections", &mut self.cuts),
+            ("cut connections", &mut self.connection_resets),
             ("group generations", &mut self.generations),
             ("records deleted", &mut self.deleted),
         ]

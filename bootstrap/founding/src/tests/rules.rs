@@ -272,7 +272,7 @@ fn a_node_that_is_not_listed_votes_with_one_list() {
     room.ticks(301);
     assert!(room.decisions.is_empty());
     assert!(room.says(2, "node 3 was there when the founding began"), "{:?}", room.log);
-    // It was cut off, and has forgotten them.
+    // It was isolated, and has forgotten them.
     room.nodes.clear();
     room.nodes.insert(3, third);
     room.ticks(20);

@@ -1,6 +1,6 @@
 //! Random histories of three to seven nodes with the shipped periods, from one seed each.
 //!
-//! For twenty seconds links are cut in one direction or both, messages are lost, doubled and late,
+//! For twenty seconds links are blocked in one direction or both, messages are lost, doubled and late,
 //! processes crash anywhere and before and after any write, and disks are lost where that can be
 //! survived. Then everything heals, but for a minority that may stay dead, and one cluster must have
 //! taken in all who are there. Nodes without a list know all addresses, and notice where nobody
@@ -40,7 +40,7 @@ struct Plan {
     lost_percent: u64,
     doubled_percent: u64,
     delay_ms: u64,
-    /// Cut links, crashes and lost disks, at random.
+    /// Blocked links, crashes and lost disks, at random.
     troubled: bool,
     /// A crash at this write of the whole history, counted from 0.
     crash: Option<(usize, Crash)>,
@@ -77,7 +77,7 @@ struct Simulation {
     /// By time of arrival and number.
     under_way: BTreeMap<(u64, u64), Message>,
     sent: u64,
-    cut: BTreeSet<(usize, usize)>,
+    blocked: BTreeSet<(usize, usize)>,
     writes: usize,
     cluster: Option<Cluster>,
     /// A deliberate fault has led to a second one.
@@ -112,7 +112,7 @@ impl Simulation {
             now_ms: 0,
             under_way: BTreeMap::new(),
             sent: 0,
-            cut: BTreeSet::new(),
+            blocked: BTreeSet::new(),
             writes: 0,
             cluster: None,
             is_split: false,
@@ -251,8 +251,8 @@ impl Simulation {
         let healed = self.now_ms >= TROUBLED_MS;
         let copies = 1 + u64::from(!healed && self.random.u64(..100) < self.plan.doubled_percent);
         for _ in 0..copies {
-            let cut = self.cut.contains(&(from, message.to.0 as usize - 1));
-            if cut || (!healed && self.random.u64(..100) < self.plan.lost_percent) {
+            let blocked = self.blocked.contains(&(from, message.to.0 as usize - 1));
+            if blocked || (!healed && self.random.u64(..100) < self.plan.lost_percent) {
                 continue;
             }
             let delay = if healed { 1 } else { 1 + self.random.u64(..self.plan.delay_ms) };
@@ -281,16 +281,16 @@ impl Simulation {
                 node.generation += 1;
                 self.crash(index);
             }
-            2..=5 => drop(self.cut.insert((index, other))),
+            2..=5 => drop(self.blocked.insert((index, other))),
             6 => {
                 // Two halves.
                 let half = self.random.u64(..);
                 let side = |node: usize| half >> node & 1;
                 let all =
                     (0..self.nodes.len()).flat_map(|a| (0..self.nodes.len()).map(move |b| (a, b)));
-                self.cut.extend(all.filter(|(a, b)| side(*a) != side(*b)));
+                self.blocked.extend(all.filter(|(a, b)| side(*a) != side(*b)));
             }
-            7 => self.cut.clear(),
+            7 => self.blocked.clear(),
             _ => {}
         }
     }
@@ -319,7 +319,7 @@ impl Simulation {
     }
 
     fn heal(&mut self) {
-        self.cut.clear();
+        self.blocked.clear();
         if let Some(index) = self.plan.mistyped {
             // The operator corrects the list, which needs a restart.
             let node = &mut self.nodes[index];

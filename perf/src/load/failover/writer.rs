@@ -142,7 +142,7 @@ impl Writer {
         Ok(None)
     }
 
-    /// A leader that is cut off may not respond for long, so the producer leaves it once another is named.
+    /// A leader that is isolated may not respond for long, so the producer leaves it once another is named.
     fn await_response(&self, sent_ns: u64, now_ns: u64) -> Result<Next, PerfError> {
         let waited = Duration::from_nanos(now_ns - sent_ns);
         if waited < TIMEOUT {

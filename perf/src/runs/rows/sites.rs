@@ -75,14 +75,14 @@ pub(crate) fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-/// The site of the leaders is cut off, returns, and is killed. In this order no broker is cold.
+/// The site of the leaders is isolated, returns, and is killed. In this order no broker is cold.
 pub(crate) fn loss(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut sites = warm_sites(turn)?;
     sites.create_in_fra(NUMBERS)?;
     turn.note("links", &["fra is cut off, healed and killed under 1,000 records/s"]);
     let stream = sites.stream(NUMBERS, 1_000.0, FRA)?;
     thread::sleep(Duration::from_secs(2));
-    let cut = span(&stream, || sites.cut_off(FRA))?;
+    let isolated = span(&stream, || sites.isolate(FRA))?;
     let returned = span(&stream, || {
         sites.heal(FRA)?;
         sites.wait_until_fra_leads(NUMBERS)?;
@@ -94,7 +94,7 @@ pub(crate) fn loss(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let gap_ms = |(from_ns, until_ns)| acknowledged.silence(from_ns, until_ns).as_secs_f64() * 1e3;
     Ok(Figures::from([
         ("killed_ms".to_owned(), gap_ms(killed)),
-        ("cut_ms".to_owned(), gap_ms(cut)),
+        ("cut_ms".to_owned(), gap_ms(isolated)),
         ("return_ms".to_owned(), gap_ms(returned)),
         ("records".to_owned(), acknowledged.records() as f64),
     ]))
@@ -150,7 +150,7 @@ fn span(
     Ok((from_ns, stream.now_ns()))
 }
 
-/// Cuts lon off while the others get `records` records, and heals it under 2,000 records a second.
+/// Isolates lon while the others get `records` records, and heals it under 2,000 records a second.
 fn miss_and_return(
     turn: &mut Turn<'_>,
     sites: &mut Sites,
@@ -167,15 +167,15 @@ fn miss_and_return(
     thread::sleep(watched);
     let watched_ns = stream.now_ns();
     stream.wait_for_backlog()?;
-    sites.cut_off(LON)?;
-    let cut = Instant::now();
+    sites.isolate(LON)?;
+    let isolated = Instant::now();
     sites.wait_until("lon is out of sync", || Ok(sites.shown_by(FRA, stored)?.all_lack(LON)))?;
     sites.fill(turn, FRA, stored, records)?;
     // Otherwise Kafka's dirty pages would be written during the measurement.
     rustix::fs::sync();
     thread::sleep(Duration::from_secs(2));
     if turn.subject.is_kafka() {
-        thread::sleep(KAFKA_AWAY_MIN.saturating_sub(cut.elapsed()));
+        thread::sleep(KAFKA_AWAY_MIN.saturating_sub(isolated.elapsed()));
     }
     stream.wait_for_backlog()?;
     let healed_ns = stream.now_ns();

@@ -1,7 +1,7 @@
 //! The test of a cluster over three sites, with real processes: `measure check-sites`.
 //!
-//! Under a stream of numbered records, the site of the leaders is killed and returns. Then it is cut
-//! off, misses a gap, and returns again. The test judges what happens and what operators are shown,
+//! Under a stream of numbered records, the site of the leaders is killed and returns. Then it is
+//! isolated, misses a gap, and returns again. The test judges what happens and what operators are shown,
 //! and never how fast: its limits only guard against a hang.
 
 use std::process::Command;
@@ -45,7 +45,7 @@ pub fn run_all(tools: &Tools) -> Result<(), PerfError> {
     check.doctor_judges_sockets()?;
     let stream = check.sites.stream(NUMBERS, 200.0, FRA)?;
     check.a_site_is_killed(&stream)?;
-    check.a_site_is_cut_off(&stream)?;
+    check.a_site_is_isolated(&stream)?;
     let records = stream.finish()?.records();
     check.passed(&format!("fra has all {records} acknowledged records, once and in order"));
     check.a_node_says_what_to_set()
@@ -120,8 +120,8 @@ impl Check<'_> {
         stream.wait_for_all()
     }
 
-    fn a_site_is_cut_off(&mut self, stream: &Stream) -> Result<(), PerfError> {
-        self.sites.cut_off(FRA)?;
+    fn a_site_is_isolated(&mut self, stream: &Stream) -> Result<(), PerfError> {
+        self.sites.isolate(FRA)?;
         if single::produce(&mut Connection::open(&self.sites.address(FRA))?, STORED).is_ok() {
             return Err(self.sites.cluster.fault("a leader that is cut off acknowledged a record"));
         }

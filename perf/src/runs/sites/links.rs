@@ -1,8 +1,8 @@
-//! The network of three sites: a namespace for each, and links between them that delay and can be cut.
+//! The network of three sites: a namespace for each, and links between them that delay and can be blocked.
 //!
 //! `links.py` passes the packets, and this file gives it orders. While [`Links`] exists, the thread
 //! that made it is in the clients' namespace, and so are the threads and processes that it starts.
-//! They reach every site without delay, also one that is cut off. The machine's own network is
+//! They reach every site without delay, also one that is isolated. The machine's own network is
 //! never changed.
 
 use std::fs::File;
@@ -65,7 +65,7 @@ impl Links {
     }
 
     /// Drops all packets between two sites, without telling the sender.
-    pub(crate) fn cut(&mut self, a: i32, b: i32) -> Result<(), PerfError> {
+    pub(crate) fn block(&mut self, a: i32, b: i32) -> Result<(), PerfError> {
         self.order(&format!("cut {a} {b}")).map(drop)
     }
 

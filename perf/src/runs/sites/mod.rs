@@ -76,9 +76,9 @@ impl Sites {
         set_delays(&mut self.links, are_on)
     }
 
-    /// Cuts the links of a site to the others. Clients still reach it.
-    pub(crate) fn cut_off(&mut self, site: i32) -> Result<(), PerfError> {
-        others(site).try_for_each(|other| self.links.cut(site, other))
+    /// Blocks the links of a site to the others. Clients still reach it.
+    pub(crate) fn isolate(&mut self, site: i32) -> Result<(), PerfError> {
+        others(site).try_for_each(|other| self.links.block(site, other))
     }
 
     pub(crate) fn heal(&mut self, site: i32) -> Result<(), PerfError> {

@@ -552,8 +552,9 @@ impl Net {
     pub fn deliver(&mut self) -> bool {
         let Some(frame) = self.links.pop_front() else { return false };
         let route = transport::route(&frame).expect("our own frame");
-        let is_cut = self.isolated.contains(&route.from.0) != self.isolated.contains(&route.to.0);
-        if is_cut || self.deaf.contains(&route.to.0) {
+        let is_blocked =
+            self.isolated.contains(&route.from.0) != self.isolated.contains(&route.to.0);
+        if is_blocked || self.deaf.contains(&route.to.0) {
             return true;
         }
         let incoming = transport::decode(&frame).unwrap_or_else(|error| {

@@ -27,14 +27,14 @@ fn pass(net: &mut Net, rounds: usize) {
 }
 
 /// As the nodes know them that can be reached and those that cannot.
-type Cut = Rc<RefCell<Vec<u64>>>;
+type Isolated = Rc<RefCell<Vec<u64>>>;
 
 /// Tells a node's driver which replicas are absent.
-fn tell_absences(net: &mut Net, id: u64, cut: &Cut) {
-    let cut = Rc::clone(cut);
+fn tell_absences(net: &mut Net, id: u64, isolated: &Isolated) {
+    let isolated = Rc::clone(isolated);
     let is_absent = move |_, other: ReplicaId| {
-        let cut = cut.borrow();
-        cut.contains(&other.0) != cut.contains(&id)
+        let isolated = isolated.borrow();
+        isolated.contains(&other.0) != isolated.contains(&id)
     };
     net.node(id).driver.note_absences(is_absent);
 }
@@ -84,17 +84,17 @@ fn a_leader_does_not_rest_while_a_replica_is_missing() {
 #[test]
 fn replicas_rest_without_one_whose_node_is_down() {
     let mut net = net();
-    let cut = Cut::default();
-    (1..=3).for_each(|id| tell_absences(&mut net, id, &cut));
+    let isolated = Isolated::default();
+    (1..=3).for_each(|id| tell_absences(&mut net, id, &isolated));
     net.isolated = vec![3];
     net.propose(1, "a").expect("it leads");
     pass(&mut net, ROUNDS);
     assert!(!resting(&mut net).contains(&1), "it could be slow only");
-    cut.borrow_mut().push(3);
+    isolated.borrow_mut().push(3);
     pass(&mut net, ROUNDS);
     assert_eq!(resting(&mut net), [1, 2]);
     net.isolated.clear();
-    cut.borrow_mut().clear();
+    isolated.borrow_mut().clear();
     interrupt(&mut net);
     pass(&mut net, ROUNDS);
     assert_eq!((resting(&mut net), net.leader().is_some()), (vec![1, 2, 3], true));
@@ -105,9 +105,9 @@ fn replicas_rest_without_one_whose_node_is_down() {
 #[test]
 fn a_leader_without_a_majority_does_not_rest() {
     let mut net = net();
-    let cut = Cut::default();
-    tell_absences(&mut net, 1, &cut);
-    cut.borrow_mut().extend([2, 3]);
+    let isolated = Isolated::default();
+    tell_absences(&mut net, 1, &isolated);
+    isolated.borrow_mut().extend([2, 3]);
     net.isolated = vec![1];
     pass(&mut net, ROUNDS);
     assert!(!resting(&mut net).contains(&1));
@@ -209,12 +209,12 @@ fn a_leader_whose_disk_stalls_hands_over_although_it_rests() {
     assert!(matches!(net.leader(), Some(2 | 3)));
 }
 
-/// Faults hit a group that mostly rests: nodes restart, or are cut off for long. Whenever a majority is
+/// Faults hit a group that mostly rests: nodes restart, or are isolated for long. Whenever a majority is
 /// connected, it has a leader that commits.
 fn run(seed: u64, is_deaf: bool) -> Result<usize, String> {
     let (mut net, mut state, mut rests) = (net(), seed + 1, 0);
-    let cut = Cut::default();
-    (1..=3).for_each(|id| tell_absences(&mut net, id, &cut));
+    let isolated = Isolated::default();
+    (1..=3).for_each(|id| tell_absences(&mut net, id, &isolated));
     let mut random = |below: u64| {
         state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         (state >> 33) % below
@@ -226,7 +226,7 @@ fn run(seed: u64, is_deaf: bool) -> Result<usize, String> {
             1 => net.isolated.clear(),
             2 => {
                 net.crash(node);
-                tell_absences(&mut net, node, &cut);
+                tell_absences(&mut net, node, &isolated);
             }
             3 => {
                 // The beginning of a change is lost with the connections.
@@ -236,7 +236,7 @@ fn run(seed: u64, is_deaf: bool) -> Result<usize, String> {
             }
             _ => {}
         }
-        cut.borrow_mut().clone_from(&net.isolated);
+        isolated.borrow_mut().clone_from(&net.isolated);
         if !is_deaf {
             interrupt(&mut net);
         }

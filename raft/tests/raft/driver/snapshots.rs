@@ -18,7 +18,7 @@ fn beat(net: &mut Net, rounds: usize) {
 /// Node 1 leads nodes 2 and 3, and has committed entries 7 to 11 with node 2. Its log starts at
 /// entry 11.
 fn one_far_behind() -> Net {
-    let mut net = one_cut_off();
+    let mut net = one_isolated();
     forget(&mut net, 1, Index(11));
     net.isolated.clear();
     net.trace.clear();
@@ -26,7 +26,7 @@ fn one_far_behind() -> Net {
 }
 
 /// The same, but node 1 still has all entries, and node 3 cannot be reached.
-fn one_cut_off() -> Net {
+fn one_isolated() -> Net {
     let mut net = Net::new(3, DriverOptions::default());
     net.create(&[1, 2, 3]);
     net.settle();
@@ -101,7 +101,7 @@ fn a_replica_that_lacks_deleted_entries_takes_over_a_snapshot() {
 /// failure of the archive, and the follower need not wait for another heartbeat.
 #[test]
 fn a_read_that_retention_overtakes_becomes_an_offer() {
-    let mut net = one_cut_off();
+    let mut net = one_isolated();
     net.checkpoint(1, Index(11));
     net.settle();
     net.isolated.clear();

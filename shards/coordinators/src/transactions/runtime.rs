@@ -432,7 +432,7 @@ impl PartitionTransactions {
         event: impl Fn(&mut Coordinator, Now) -> Result<T, TransactionError>,
     ) -> (Result<T, TransactionError>, bool) {
         loop {
-            if commits && !self.shard.is_mutated(Mutation::CommitDuringCut) {
+            if commits && !self.shard.is_mutated(Mutation::CommitDuringSnapshot) {
                 self.pause.wait().await;
             }
             let outcome = event(&mut self.coordinator.borrow_mut(), Now::on(&self.shard));

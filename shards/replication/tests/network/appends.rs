@@ -158,12 +158,12 @@ fn a_leader_that_has_sent_no_append_learns_of_a_higher_term() {
     assert_eq!(receivers, [1]);
 }
 
-/// Connections break all the time, links are cut in one direction, the peer is killed: what arrives
+/// Connections break all the time, links are blocked in one direction, the peer is killed: what arrives
 /// arrives once and in order, what is lost is reported, and in the end messages get through.
 #[test]
 fn a_bad_network_loses_messages_and_never_reorders_them() {
     rt::sim::for_seeds("-p chronik-replication a_bad_network", 6, |seed| {
-        let options = SimOptions { net_cut_per_million: 3_000, ..SimOptions::default() };
+        let options = SimOptions { net_reset_per_million: 3_000, ..SimOptions::default() };
         let (sim, record) = cluster(seed, options, &[2, 2], |node, shard, net| async move {
             for index in 1.. {
                 if node == 2 {
@@ -185,7 +185,7 @@ fn a_bad_network_loses_messages_and_never_reorders_them() {
             match sim.random() % 6 {
                 0 => sim.block_link(one, two),
                 1 => sim.block_link(two, one),
-                2 => sim.cut_connections(one, two),
+                2 => sim.reset_connections(one, two),
                 3 => sim.crash(two, CrashKind::Kill),
                 4 => sim.crash(two, CrashKind::PowerCut),
                 _ => sim.pause(two),

@@ -81,7 +81,7 @@ fn a_silent_machine_is_dead_after_the_limit() {
 
 /// Node 2 hears nothing of node 1 and tells its own shards so; node 1 hears node 2 all the time.
 #[test]
-fn a_link_that_is_cut_in_one_direction_silences_one_side() {
+fn a_link_that_is_blocked_in_one_direction_silences_one_side() {
     let (sim, record) = pair(4);
     sim.block_link(ONE, TWO);
     sim.run_for(Duration::from_secs(5));
@@ -98,7 +98,7 @@ fn flapping_connections_kill_nobody() {
     for seed in 0..10 {
         let (sim, record) = pair(seed);
         for _ in 0..50 {
-            sim.cut_connections(ONE, TWO);
+            sim.reset_connections(ONE, TWO);
             sim.run_for(Duration::from_millis(sim.random() % 200));
         }
         sim.run_for(Duration::from_secs(2));

@@ -176,7 +176,7 @@ async fn run(shard: Shard, node: i32, model: Rc<RefCell<Model>>) {
 fn groups_agree_through_every_fault() {
     rt::sim::for_seeds("-p chronik-replication groups_agree", 4, |seed| {
         let disk = DiskFaults { sync_ns: (1_000_000, 20_000_000), ..DiskFaults::default() };
-        let options = SimOptions { disk, net_cut_per_million: 200, ..SimOptions::default() };
+        let options = SimOptions { disk, net_reset_per_million: 200, ..SimOptions::default() };
         let (sim, model) =
             (Simulation::new(seed, options), Rc::new(RefCell::new(Model::default())));
         let nodes: Vec<_> = (1..)
@@ -193,7 +193,7 @@ fn groups_agree_through_every_fault() {
             match sim.random() % 6 {
                 0 => sim.block_link(any(), any()),
                 1 => sim.pause(any()),
-                2 => sim.cut_connections(any(), any()),
+                2 => sim.reset_connections(any(), any()),
                 3 => sim.heal_all(),
                 4 => sim.crash(any(), CrashKind::PowerCut),
                 _ => sim.crash(any(), CrashKind::Kill),

@@ -167,7 +167,7 @@ async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, Off
     all
 }
 
-/// The groups whose replica cannot know what the response depends on. A leader that was paused or cut off may have
+/// The groups whose replica cannot know what the response depends on. A leader that was paused or isolated may have
 /// been replaced by one that has committed more: it would say that there are no such records.
 async fn doubtful(broker: &Broker, asks: &[Ask<OffsetQuery>]) -> BTreeSet<GroupId> {
     let is_start = |time| matches!(time, EARLIEST | EARLIEST_LOCAL | LATEST_TIERED);

@@ -11,7 +11,7 @@ use metadata::NodeId;
 use replication::Place;
 use wal::GroupId;
 
-use super::cut::{self, Standing, Step};
+use super::cluster_snapshot::{self, Standing, Step};
 use super::fill::Progress;
 use super::messages::{
     StandingsResponse, UploadRequest, FOLLOW, HOLD, PROGRESS, STANDINGS, STEP, UPLOAD,
@@ -24,11 +24,11 @@ use crate::shard::rpc::{Rpc, RpcHandler};
 use crate::shard::{Broker, META_SHARD};
 
 pub(crate) const HANDLERS: &[RpcHandler] = crate::rpcs! { broker;
-    STEP, Meta, (cut, step) => step_here(&broker, cut, step).await;
+    STEP, Meta, (snapshot_id, step) => step_here(&broker, snapshot_id, step).await;
     FOLLOW, Meta, failure => follow_here(&broker, failure).await;
     LAST_POINT, Meta, node => last_point::respond(&broker, node).await;
     HOLD, Meta, (stage, stopping) => hold_here(&broker, stopping, stage).await;
-    STANDINGS, Meta, cut => standings_here(&broker, cut).await;
+    STANDINGS, Meta, snapshot_id => standings_here(&broker, snapshot_id).await;
     UPLOAD, Meta, request => Some(upload_here(&broker, started(&broker)?, request).await);
     PROGRESS, Meta, restore => progress_here(&broker, restore).await;
 };
@@ -56,8 +56,8 @@ pub(crate) enum NoUpload {
     OtherCatalog,
 }
 
-pub(crate) async fn step(broker: &Broker, node: NodeId, cut: u64, step: Step) -> bool {
-    ask(broker, node, &STEP, &(cut, step), cut::PAUSE_MAX).await.is_some()
+pub(crate) async fn step(broker: &Broker, node: NodeId, snapshot_id: u64, step: Step) -> bool {
+    ask(broker, node, &STEP, &(snapshot_id, step), cluster_snapshot::PAUSE_MAX).await.is_some()
 }
 
 pub(crate) async fn follow(broker: &Broker, node: NodeId, failure: Option<&str>) {
@@ -68,24 +68,32 @@ pub(crate) async fn follow(broker: &Broker, node: NodeId, failure: Option<&str>)
 pub(crate) async fn hold(broker: &Broker, stopping: &[NodeId], stage: hold::Stage) -> bool {
     let request = (stage, stopping.to_vec());
     let nodes = live_nodes(broker).into_iter();
-    let calls = nodes.map(|node| ask(broker, node, &HOLD, &request, cut::PAUSE_MAX));
+    let calls = nodes.map(|node| ask(broker, node, &HOLD, &request, cluster_snapshot::PAUSE_MAX));
     rt::join_all(calls).await.iter().all(Option::is_some)
 }
 
-pub(crate) async fn standings(broker: &Broker, node: NodeId, cut: u64) -> Option<Standings> {
+pub(crate) async fn standings(
+    broker: &Broker,
+    node: NodeId,
+    snapshot_id: u64,
+) -> Option<Standings> {
     let StandingsResponse { first_unknown, replicas } =
-        ask(broker, node, &STANDINGS, &cut, TIMEOUT).await?;
+        ask(broker, node, &STANDINGS, &snapshot_id, TIMEOUT).await?;
     Some(Standings { first_unknown, replicas: replicas.into_iter().collect() })
 }
 
 pub(crate) async fn upload(
     broker: &Broker,
     node: NodeId,
-    (cut, catalog): (u64, &Catalog),
+    (snapshot_id, catalog): (u64, &Catalog),
     groups: &[GroupId],
 ) -> Result<Report, NoUpload> {
-    let request =
-        UploadRequest { cut, number: catalog.number(), crc: catalog.crc, groups: groups.to_vec() };
+    let request = UploadRequest {
+        snapshot_id,
+        number: catalog.number(),
+        crc: catalog.crc,
+        groups: groups.to_vec(),
+    };
     let timeout = broker.bucket().map_or(TIMEOUT, upload::time_limit) + LAST_REQUESTS;
     let outcome = ask(broker, node, &UPLOAD, &request, timeout).await;
     outcome.unwrap_or_else(|| Err(NoUpload::Failed("it does not respond".to_owned())))
@@ -138,7 +146,7 @@ async fn step_here(broker: &Broker, id: u64, step: Step) -> Option<()> {
     started(broker)?;
     let take = move |broker: Broker| async move {
         let bucket = broker.bucket()?;
-        let is_taken = cut::take(&broker, bucket, id, step).await;
+        let is_taken = cluster_snapshot::take(&broker, bucket, id, step).await;
         if step == Step::Resume {
             hold::keep_commits_paused(&broker, bucket).await;
         }
@@ -169,12 +177,15 @@ async fn hold_here(broker: &Broker, stopping: Vec<NodeId>, stage: hold::Stage) -
     Some(())
 }
 
-async fn standings_here(broker: &Broker, cut: u64) -> Option<StandingsResponse> {
+async fn standings_here(broker: &Broker, snapshot_id: u64) -> Option<StandingsResponse> {
     started(broker)?;
     let of_shard = move |broker: Broker| async move {
         // Before the replicas are listed: a shard opens them before it uses their image.
         let first_unknown = broker.image().next_group();
-        Some((first_unknown, cut::standings(&broker, broker.bucket()?, cut).await))
+        Some((
+            first_unknown,
+            cluster_snapshot::standings(&broker, broker.bucket()?, snapshot_id).await,
+        ))
     };
     let (firsts, replicas): (Vec<_>, Vec<_>) =
         broker.call_all(of_shard).await.into_iter().collect::<Option<_>>()?;
@@ -187,7 +198,7 @@ async fn standings_here(broker: &Broker, cut: u64) -> Option<StandingsResponse> 
 async fn upload_here(
     broker: &Broker,
     bucket: &Bucket,
-    UploadRequest { cut, number, crc, groups }: UploadRequest,
+    UploadRequest { snapshot_id, number, crc, groups }: UploadRequest,
 ) -> Result<Report, NoUpload> {
     let is_meant = |catalog: &Arc<Catalog>| (catalog.number(), catalog.crc) == (number, crc);
     let failed = |error: backup::Error| NoUpload::Failed(error.to_string());
@@ -208,8 +219,14 @@ async fn upload_here(
             .collect();
         let catalog = catalog.clone();
         async move {
-            upload::run(&broker, broker.bucket().expect("all shards have one"), cut, &catalog, own)
-                .await
+            upload::run(
+                &broker,
+                broker.bucket().expect("all shards have one"),
+                snapshot_id,
+                &catalog,
+                own,
+            )
+            .await
         }
     };
     let mut all = Report::default();

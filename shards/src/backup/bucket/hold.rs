@@ -1,6 +1,6 @@
 //! Stops acknowledgements early in the partitions that lose their majority with stopping nodes. On every shard of every node.
 //!
-//! No restore point can copy those partitions after the last one, so nothing may be acknowledged there after its cut. They
+//! No restore point can copy those partitions after the last one, so nothing may be acknowledged there after its cluster snapshot. They
 //! refuse batches at once, as they soon would anyway, and no transaction in them begins to commit. If the nodes take the metadata
 //! quorum with them, no transaction commits at all. All other partitions go on. The hold ends when those nodes have gone,
 //! or should have.
@@ -41,7 +41,7 @@ pub(super) struct Hold {
     /// Those of them that have not been seen to go.
     running: Vec<NodeId>,
     ends_quorum: bool,
-    /// A consistent point has been cut during this hold.
+    /// A consistent point has had its snapshot taken during this hold.
     has_point: bool,
     until: Instant,
 }
@@ -109,7 +109,7 @@ async fn release(broker: Broker) {
     }
 }
 
-/// A cut has only committed batches, but `acks=1` and write caching acknowledge them earlier.
+/// A cluster snapshot has only committed batches, but `acks=1` and write caching acknowledge them earlier.
 pub(crate) async fn settle(broker: &Broker) {
     let until = broker.shard().now() + SETTLE_MAX;
     for partition in broker.partition_table().partitions() {
@@ -120,7 +120,7 @@ pub(crate) async fn settle(broker: &Broker) {
     }
 }
 
-/// To be called when a cut has resumed the commits, before any of them has run.
+/// To be called when a cluster snapshot has resumed the commits, before any of them has run.
 pub(super) async fn keep_commits_paused(broker: &Broker, bucket: &Bucket) {
     let until = bucket.hold.borrow().as_ref().filter(|it| it.ends_quorum).map(|it| it.until);
     if let Some(until) = until {

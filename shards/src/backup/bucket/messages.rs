@@ -7,19 +7,19 @@ use metadata::NodeId;
 use wal::GroupId;
 
 use super::calls::NoUpload;
-use super::cut::{Standing, Step};
+use super::cluster_snapshot::{Standing, Step};
 use super::fill::Progress;
 use super::hold::Stage;
 use super::upload::{Behind, Report};
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 
-/// The node takes a step of the cut with this id.
+/// The node takes a step of the cluster snapshot with this id.
 pub(super) const STEP: Rpc<(u64, Step), ()> = Rpc::binary(RpcId::BackupStep);
 /// The node reads the new restore points. The request says why none was written, if so.
 pub(super) const FOLLOW: Rpc<Option<String>, ()> = Rpc::binary(RpcId::BackupFollow);
 /// How far the stop of these nodes is.
 pub(super) const HOLD: Rpc<(Stage, Vec<NodeId>), ()> = Rpc::binary(RpcId::BackupHold);
-/// The request is the id of a cut.
+/// The request is the id of a cluster snapshot.
 pub(super) const STANDINGS: Rpc<u64, StandingsResponse> =
     Rpc::binary_with_exact_response(RpcId::BackupStandings);
 pub(super) const UPLOAD: Rpc<UploadRequest, Result<Report, NoUpload>> =
@@ -35,7 +35,7 @@ pub(super) struct StandingsResponse {
 }
 
 pub(super) struct UploadRequest {
-    pub cut: u64,
+    pub snapshot_id: u64,
     /// The newest restore point, and its checksum.
     pub number: u64,
     pub crc: u32,
@@ -44,7 +44,7 @@ pub(super) struct UploadRequest {
 
 crate::wire_struct!(StandingsResponse { first_unknown, replicas });
 crate::wire_struct!(Standing { term, is_noted, is_empty });
-crate::wire_struct!(UploadRequest { cut, number, crc, groups });
+crate::wire_struct!(UploadRequest { snapshot_id, number, crc, groups });
 crate::wire_struct!(Report { packs, states, behind });
 crate::wire_struct!(Behind { group, bytes, reason });
 
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn an_upload_keeps_its_bytes() {
-        let request = UploadRequest { cut: 9, number: 4, crc: 5, groups: vec![GroupId(7)] };
+        let request = UploadRequest { snapshot_id: 9, number: 4, crc: 5, groups: vec![GroupId(7)] };
         UPLOAD.request.assert_bytes(
             &request,
             "0900000000000000 0400000000000000 05000000 01000000 0700000000000000",

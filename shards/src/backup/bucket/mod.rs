@@ -4,7 +4,7 @@
 //! itself, and gives the catalog to its shards (`view.rs`).
 
 pub(crate) mod calls;
-pub(crate) mod cut;
+pub(crate) mod cluster_snapshot;
 pub(crate) mod fill;
 mod findings;
 mod frozen;
@@ -54,7 +54,7 @@ pub(crate) struct Bucket {
     confirmed: RefCell<Option<Arc<Catalog>>>,
     /// On shard 0: held while the view gets another catalog.
     following: Semaphore,
-    cut: RefCell<Option<cut::Cut>>,
+    snapshot: RefCell<Option<cluster_snapshot::ClusterSnapshot>>,
     /// Partitions whose local retention waits for a remote segment.
     awaiting_segment_upload: RefCell<BTreeSet<GroupId>>,
     remote_rewrites: RefCell<BTreeMap<GroupId, remote_segments::RemoteRewrite>>,
@@ -107,7 +107,7 @@ impl Bucket {
             view: RefCell::new(view::View::new(shard.now())),
             confirmed: RefCell::default(),
             following: Semaphore::new(1),
-            cut: RefCell::default(),
+            snapshot: RefCell::default(),
             awaiting_segment_upload: RefCell::default(),
             remote_rewrites: RefCell::default(),
             rewritten_at: RefCell::default(),
@@ -149,9 +149,9 @@ impl Archive for Bucket {
     }
 
     fn note_commit_marker(&self, partition: &Partition) {
-        if let Some(cut) = self.cut.borrow_mut().as_mut() {
-            cut.note_records(partition);
-            cut.marked.insert(partition.identity().owner.group);
+        if let Some(snapshot) = self.snapshot.borrow_mut().as_mut() {
+            snapshot.note_records(partition);
+            snapshot.marked.insert(partition.identity().owner.group);
         }
     }
 

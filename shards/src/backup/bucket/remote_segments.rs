@@ -31,7 +31,7 @@ const LOG_TARGET: &str = "chronik_shards::backup::bucket::sealing";
 const REWRITE_AFTER_UPLOADS: u32 = 24;
 /// One step of a remote rewrite replaces about this many remote segments.
 const REWRITTEN_AT_ONCE: u64 = 4;
-/// A remote rewrite or a cut is given up after this time, and ten intervals, without progress.
+/// A remote rewrite or a cluster snapshot is given up after this time, and ten intervals, without progress.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Fewer intervals without a consistent point are no pause of the backup.
 const PAUSE_INTERVALS: u32 = 3;
@@ -324,14 +324,14 @@ impl Bucket {
         *compaction_passes += 1;
         groups.insert(group);
         self.rewritten_at.borrow_mut().remove(&group);
-        // No upload follows a cut whose driver has gone.
+        // No upload follows a cluster snapshot whose driver has gone.
         let is_stale = |began: Instant| began + self.timeout() < broker.shard().now();
-        self.cut.borrow_mut().take_if(|cut| !cut.is_uploading && is_stale(cut.began));
+        self.snapshot.borrow_mut().take_if(|snapshot| !snapshot.is_uploading && is_stale(snapshot.began));
         let noted = self
-            .cut
+            .snapshot
             .borrow()
             .as_ref()
-            .and_then(|cut| cut.notes.get(&group).map(|note| Offset(note.stable)));
+            .and_then(|snapshot| snapshot.notes.get(&group).map(|note| Offset(note.stable)));
         let segments_end = match partition.in_bucket().filter(|_| partition.remote().is_none()) {
             _ if broker.shard().is_mutated(Mutation::TombstoneBeforeBackup) => all,
             state => Offset(state.map_or(0, |state| state.segments_end)),

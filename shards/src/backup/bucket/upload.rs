@@ -1,4 +1,4 @@
-//! Uploads the partitions of one shard, from their ends in the catalog to those of a cut.
+//! Uploads the partitions of one shard, from their ends in the catalog to those of a cluster snapshot.
 //!
 //! A partition with much that is new writes remote segments (`remote_segments.rs`), and all others share packs. Only committed
 //! batches are uploaded, and under new names, so an upload that no point takes leaves garbage at worst. If the store
@@ -18,7 +18,7 @@ use net::rewrite::{gap_batch, is_gap_batch};
 use rt::{Instant, Mutation, Semaphore};
 use wal::GroupId;
 
-use super::cut::Note;
+use super::cluster_snapshot::Note;
 use super::scrub::LOSS;
 use super::Bucket;
 use crate::config::ObjectSizes;
@@ -43,7 +43,7 @@ pub(crate) struct Report {
     pub behind: Vec<Behind>,
 }
 
-/// A partition that the point does not have up to the cut.
+/// A partition that the point does not have up to the cluster snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Behind {
     pub group: GroupId,
@@ -71,7 +71,7 @@ pub(super) struct Upload<'a> {
     pub born: u64,
     /// The number and the time of the last consistent point.
     pub consistent: (u64, i64),
-    cut: u64,
+    snapshot_id: u64,
     pub until: Cell<Instant>,
     pub segments: Semaphore,
     pack: RefCell<PackBuilder>,
@@ -120,12 +120,12 @@ impl From<Error> for Failure {
 pub(super) async fn run(
     broker: &Broker,
     bucket: &Bucket,
-    cut: u64,
+    snapshot_id: u64,
     catalog: &Catalog,
     groups: Vec<GroupId>,
 ) -> Result<Report, Error> {
     let shard = broker.shard();
-    let (mut jobs, mut report) = plan_jobs(broker, bucket, cut, catalog, groups).await;
+    let (mut jobs, mut report) = plan_jobs(broker, bucket, snapshot_id, catalog, groups).await;
     // If the time is too short for all, it is not always the same ones that wait.
     let first = shard.random() as usize % jobs.len().max(1);
     jobs.rotate_left(first);
@@ -139,7 +139,7 @@ pub(super) async fn run(
         bucket,
         born,
         consistent,
-        cut,
+        snapshot_id,
         until,
         segments,
         pack,
@@ -148,9 +148,9 @@ pub(super) async fn run(
         packs,
         failure,
     };
-    bucket.cut.borrow_mut().iter_mut().for_each(|it| it.is_uploading |= it.id == cut);
+    bucket.snapshot.borrow_mut().iter_mut().for_each(|it| it.is_uploading |= it.id == snapshot_id);
     upload.all(&mut jobs).await;
-    let has_lasted = bucket.cut.borrow_mut().take_if(|it| it.id == cut).is_some();
+    let has_lasted = bucket.snapshot.borrow_mut().take_if(|it| it.id == snapshot_id).is_some();
     let failure = upload.failure.take();
     if let Some(error) =
         failure.clone().filter(|_| shard.is_mutated(Mutation::FailureDiscardsUploads))
@@ -163,7 +163,7 @@ pub(super) async fn run(
     }
     for mut job in jobs {
         if let Some((end, epoch)) = upload.in_failed_packs.borrow().get(&job.key).copied() {
-            job.cut_back(end, epoch);
+            job.truncate(end, epoch);
         }
         job.keep_only_copies(catalog);
         let stored = catalog.partition(job.key).and_then(|it| it.damaged);
@@ -185,12 +185,12 @@ pub(super) async fn run(
 async fn plan_jobs(
     broker: &Broker,
     bucket: &Bucket,
-    cut: u64,
+    snapshot_id: u64,
     catalog: &Catalog,
     groups: Vec<GroupId>,
 ) -> (Vec<Job>, Report) {
     let (shard, mut report, mut jobs) = (broker.shard(), Report::default(), Vec::new());
-    let noted = |group| broker.partition(group).zip(bucket.note(cut, group));
+    let noted = |group| broker.partition(group).zip(bucket.note(snapshot_id, group));
     // A note includes the acknowledged records that this leader's own disk still lacks.
     let applied_by = shard.now() + bucket.options.interval / 4;
     for (partition, note) in groups.iter().copied().filter_map(noted) {
@@ -242,7 +242,7 @@ impl Upload<'_> {
 
     pub(crate) fn has_time(&self) -> bool {
         self.broker.shard().now() < self.until.get()
-            && self.bucket.has_cut(self.cut)
+            && self.bucket.has_snapshot(self.snapshot_id)
             && self.failure.borrow().is_none()
     }
 
@@ -504,7 +504,7 @@ impl Job {
     }
 
     /// Gives up the packed records from this offset on.
-    fn cut_back(&mut self, end: i64, epoch: i32) {
+    fn truncate(&mut self, end: i64, epoch: i32) {
         if end <= self.state.segments_end && self.state.segments_end < self.state.end {
             self.state = self.state.without_packs();
         } else if (self.state.segments_end..self.state.end).contains(&end) {

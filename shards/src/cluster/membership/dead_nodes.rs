@@ -51,7 +51,7 @@ struct View<'a> {
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
-    let (mut cut_off_at, mut outage_at) = (broker.shard().now(), None);
+    let (mut isolated_at, mut outage_at) = (broker.shard().now(), None);
     let mut immovable = None;
     loop {
         broker.shard().sleep(INTERVAL).await;
@@ -59,7 +59,7 @@ pub(crate) async fn follow(broker: Broker) {
         let (down, has_majority) = broker.nodes().unreachable(&image);
         if !has_majority {
             // The silence of the others may be this node's fault.
-            cut_off_at = now;
+            isolated_at = now;
         }
         let Some(delay) = delay(&broker.options().settings, &image) else { continue };
         if super::decides(&broker) {
@@ -78,7 +78,7 @@ pub(crate) async fn follow(broker: Broker) {
             continue;
         }
         let since = |at| broker.nodes().observed(at, now);
-        let absence = broker.nodes().silent_for(node, now).min(since(cut_off_at));
+        let absence = broker.nodes().silent_for(node, now).min(since(isolated_at));
         let has_settled = outage_at.is_none_or(|at| since(at) >= delay.min(AFTER_OUTAGE));
         if absence >= delay && has_settled && has_majority && super::decides(&broker) {
             reassign(&broker, node).await;

@@ -1,4 +1,4 @@
-//! Whether a node still belongs to the cluster: it may have been removed while it was away or cut off. On shard 0.
+//! Whether a node still belongs to the cluster: it may have been removed while it was away or isolated. On shard 0.
 
 use metadata::META_GROUP;
 use uuid::Uuid;

@@ -207,9 +207,9 @@ mod tests {
 
     #[test]
     fn the_replicas_that_are_left_must_reach_each_other() {
-        let mut cut = group("Sss", 1);
-        cut.0.links = Links::without(3, &[(1, 2)]);
-        assert_eq!(described(&cut), "nodes 1 and 2 to reach each other");
+        let mut partitioned = group("Sss", 1);
+        partitioned.0.links = Links::without(3, &[(1, 2)]);
+        assert_eq!(described(&partitioned), "nodes 1 and 2 to reach each other");
     }
 
     #[test]

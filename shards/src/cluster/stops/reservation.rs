@@ -159,7 +159,7 @@ mod tests {
                 keeps_services(&voters(before), &voters(after), minimum, &Links::without(5, &[]));
             assert_eq!(found, expected, "{before} to {after}, {minimum}");
         }
-        let cut = Links::without(4, &[(2, 3)]);
-        assert!(!keeps_services(&voters("gsss"), &voters("g-ss"), 2, &cut));
+        let partitioned = Links::without(4, &[(2, 3)]);
+        assert!(!keeps_services(&voters("gsss"), &voters("g-ss"), 2, &partitioned));
     }
 }

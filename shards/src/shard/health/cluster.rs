@@ -2,7 +2,7 @@
 //! clients cannot use. Any shard.
 //!
 //! The view consists of the metadata, the connections to other nodes, and what the leaders have
-//! announced. A node that is cut off therefore reports more partitions without a leader.
+//! announced. A node that is isolated therefore reports more partitions without a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! Confirms the leadership of many partitions with one call to each peer, which wakes no quiescent group.
 //!
-//! A leader that was paused or cut off may have been replaced without knowing it. Each call begins after the request
+//! A leader that was paused or isolated may have been replaced without knowing it. Each call begins after the request
 //! that it serves, so nothing relies on a lease. A partition that the calls do not confirm, as with peers of 0.7.0,
 //! takes a round of its Raft group. On the shard of the partitions.
 

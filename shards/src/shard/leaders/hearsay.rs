@@ -1,6 +1,6 @@
 //! What a node learns of those that it does not hear, through the leader of `__meta`. On shard 0.
 //!
-//! If only the link between two nodes is cut, each still leads partitions. Clients that ask the other one must be sent
+//! If only the link between two nodes is blocked, each still leads partitions. Clients that ask the other one must be sent
 //! there, because some of them ask nobody else. `reach.rs` sees to it that the leader of `__meta` hears both.
 //! Such a node also gets replicas of new topics, and cannot be replaced or unregistered. Raft does not use this.
 

@@ -1,6 +1,6 @@
 //! Has `__meta` led by a node that reaches the others, and of those by one in the best of `leader.racks`.
 //!
-//! If only the link between two nodes is cut, nobody replaces the leader of `__meta`, since a majority hears it.
+//! If only the link between two nodes is blocked, nobody replaces the leader of `__meta`, since a majority hears it.
 //! But the node at the other end of that link gets no metadata and can change none. So a leader that does not
 //! reach a node for a while asks the others whom they reach, and hands over to one that reaches more. A node is
 //! reached if it responds. A node in a better rack must reach as many. So each move raises the number of reached

@@ -17,7 +17,7 @@ impl Links {
     pub(crate) fn refine(&self, node: NodeId, view: NodeView, voters: &[NodeId]) -> NodeView {
         let is_reached = self.0.values().any(|reached| reached.contains(&node));
         let witnesses = voters.iter().filter(|voter| self.0.contains_key(voter)).count();
-        // A node that has just been cut off may not know it yet.
+        // A node that has just been isolated may not know it yet.
         let is_confirmed = !is_reached && 2 * witnesses > voters.len();
         view.with(Reason::Unreachable, !is_reached)
             .with(Reason::Stopped, view.has(Reason::Stopped) && !is_reached)
@@ -52,8 +52,9 @@ impl Links {
         let (mut left, mut missing) = (nodes.to_vec(), None);
         while left.len() >= needed {
             let worst = left.iter().copied().min_by_key(|node| peers(*node, &left));
-            let cut = |one| Some([one, *left.iter().find(|other| !self.connects(one, **other))?]);
-            let Some([one, other]) = worst.and_then(cut) else { return Ok(()) };
+            let blocked_pair =
+                |one| Some([one, *left.iter().find(|other| !self.connects(one, **other))?]);
+            let Some([one, other]) = worst.and_then(blocked_pair) else { return Ok(()) };
             missing = Some([one.min(other), one.max(other)]);
             left.retain(|node| *node != one);
         }
@@ -64,9 +65,9 @@ impl Links {
 #[cfg(test)]
 impl Links {
     /// Nodes 0, 1, ... reach each other, except that the first of each pair misses the second.
-    pub(crate) fn without(count: i32, cuts: &[(i32, i32)]) -> Links {
+    pub(crate) fn without(count: i32, blocked: &[(i32, i32)]) -> Links {
         let reached =
-            |from| (0..count).filter(|to| !cuts.contains(&(from, *to))).map(NodeId).collect();
+            |from| (0..count).filter(|to| !blocked.contains(&(from, *to))).map(NodeId).collect();
         Links((0..count).map(|from| (NodeId(from), reached(from))).collect())
     }
 }

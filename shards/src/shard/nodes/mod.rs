@@ -308,7 +308,7 @@ impl Nodes {
         self.inner.heard_of.replace(nodes);
     }
 
-    /// Whether a node runs, although its link to this one may be cut.
+    /// Whether a node runs, although its link to this one may be blocked.
     pub fn is_heard_of(&self, node: NodeId) -> bool {
         self.is_alive(node) || self.inner.heard_of.borrow().contains(&node)
     }
@@ -381,12 +381,12 @@ impl Nodes {
         (down, has_majority || self.inner.decides_alone.get())
     }
 
-    /// Whether clients may be sent to a node. A node that is cut off reaches nobody, and clients that ask it
+    /// Whether clients may be sent to a node. A node that is isolated reaches nobody, and clients that ask it
     /// must still find the others: then only those whose processes have ended count as dead.
     pub(crate) fn may_serve(&self, image: &Image, node: NodeId) -> bool {
         let is_stopped = || self.network().is_some_and(|network| network.is_stopped(node));
-        let is_cut_off = || !self.unreachable(image).1;
-        self.is_heard_of(node) || (self.network().is_some() && !is_stopped() && is_cut_off())
+        let is_isolated = || !self.unreachable(image).1;
+        self.is_heard_of(node) || (self.network().is_some() && !is_stopped() && is_isolated())
     }
 
     /// Whether some of `nodes`, other than this one, may run and be a majority of them all. Then they

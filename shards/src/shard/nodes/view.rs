@@ -27,7 +27,7 @@ pub(crate) enum Reason {
     ShuttingDown,
     #[error("has not responded for {} seconds", DOWN_AFTER.as_secs())]
     LongSilent,
-    /// It may be stalled or cut off from this node, and still be running.
+    /// It may be stalled or isolated from this node, and still be running.
     #[error("cannot be reached")]
     Unreachable,
     #[error("has a disk that hangs")]
@@ -173,7 +173,7 @@ impl ClusterView {
             nodes.network().is_some_and(|network| network.is_stopped(node))
                 || nodes.departures().has_shut_down(node, now)
         };
-        // Without a majority, it may be this node that is cut off.
+        // Without a majority, it may be this node that is isolated.
         let is_long_silent = || {
             let is_hasty = self.shard.is_mutated(Mutation::BriefSilenceCountsAsDown);
             !nodes.is_heard_of(node)

@@ -112,7 +112,7 @@ fn a_cluster_comes_back_from_its_bucket() {
     println!("transactions restored: {commits:?}");
 }
 
-/// On a slow network, the nodes take the steps of a cut at different times.
+/// On a slow network, the nodes take the steps of a cluster snapshot at different times.
 fn restore_every_point(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let old = Plan::new(seed, 3, mutation).found();
     old.stage.cluster.client(create_topics);
@@ -134,8 +134,8 @@ fn no_point_has_half_a_transaction() {
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_commit_during_cut() {
-    let mutation = Mutation::CommitDuringCut;
+fn mutation_commit_during_snapshot() {
+    let mutation = Mutation::CommitDuringSnapshot;
     assert_revealed(mutation, 60, &["PARTIAL", "NOT ONCE", "TABLE"], |seed| {
         restore_every_point(seed, Some(mutation))
     });
@@ -152,7 +152,7 @@ async fn write_and_commit(client: ClusterClient) {
     }
 }
 
-/// A node that stands still now and then keeps the steps of a cut apart.
+/// A node that stands still now and then keeps the steps of a cluster snapshot apart.
 fn commit_beyond_the_end(seed: u64) -> Result<(), String> {
     let old = Plan::new(seed, 3, None).found();
     let busy = old.ask(|client| async move {
@@ -237,9 +237,9 @@ fn set(site: &Site, key: &'static str, value: &'static str) {
 
 fn delete_keys_during_an_outage(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let old = with_table(seed, mutation)?;
-    old.cut_off(true);
+    old.set_isolated(true);
     delete_keys(&old);
-    old.cut_off(false);
+    old.set_isolated(false);
     check_keys(&old.restored_whole()?)
 }
 
@@ -256,11 +256,11 @@ fn compaction_goes_on_during_an_outage() {
 #[test]
 fn keys_that_were_deleted_while_the_backup_was_off_stay_deleted() {
     let old = with_table(1, None).unwrap();
-    old.cut_off(true);
+    old.set_isolated(true);
     set(&old, "backup.enable", "false");
     delete_keys(&old);
     set(&old, "backup.enable", "true");
-    old.cut_off(false);
+    old.set_isolated(false);
     check_keys(&old.restored_whole().unwrap()).unwrap();
 }
 

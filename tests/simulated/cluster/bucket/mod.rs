@@ -151,8 +151,8 @@ impl Site {
         self.stage.cluster.sim.run_for(Duration::from_secs(seconds));
     }
 
-    fn cut_off(&self, is_cut_off: bool) {
-        self.clients.iter().for_each(|client| client.cut_off(is_cut_off));
+    fn set_isolated(&self, is_isolated: bool) {
+        self.clients.iter().for_each(|client| client.set_isolated(is_isolated));
     }
 
     /// One of the troubles that a store has, or none.
@@ -160,8 +160,8 @@ impl Site {
         let (stage, mut faults) = (&self.stage, BucketFaults::default());
         self.heal_bucket();
         match stage.below(0, 6) {
-            0 => self.cut_off(true),
-            1 => self.clients[stage.any_node() - 1].cut_off(true),
+            0 => self.set_isolated(true),
+            1 => self.clients[stage.any_node() - 1].set_isolated(true),
             2 => faults.has_expired_credentials = true,
             3 => faults.latency = Duration::from_millis(stage.below(20, 400)),
             4..=5 => {
@@ -175,7 +175,7 @@ impl Site {
     }
 
     fn heal_bucket(&self) {
-        self.cut_off(false);
+        self.set_isolated(false);
         self.bucket.set_faults(BucketFaults::default());
     }
 

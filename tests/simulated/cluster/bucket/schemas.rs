@@ -36,7 +36,7 @@ fn a_restored_registry_has_its_schemas_and_gives_no_lost_id_again() {
     assert!(mutated.as_ref().is_err_and(|it| it.starts_with("TWO SCHEMAS")), "{mutated:?}");
 }
 
-/// The node with the records hears of each cut much later than the others.
+/// The node with the records hears of each cluster snapshot much later than the others.
 #[test]
 fn every_record_of_a_restore_point_has_its_schema() {
     let site = Plan { has_registry: true, ..Plan::new(2, 3, None) }.found();

@@ -36,11 +36,11 @@ impl Site {
 fn finished_uploads_count_although_the_store_throttles() {
     for partitions in [1, 100] {
         let site = Plan::new(1, 1, None).found();
-        site.cut_off(true);
+        site.set_isolated(true);
         site.write_at(partitions, 200_000, 1);
         let throttle = Some((50_000, Duration::from_secs(20)));
         site.bucket.set_faults(BucketFaults { throttle, limits_names: true, ..Default::default() });
-        site.cut_off(false);
+        site.set_isolated(false);
         site.wait(150);
         site.await_backup().unwrap();
         let kept = site
@@ -59,10 +59,10 @@ fn finished_uploads_count_although_the_store_throttles() {
 #[test]
 fn the_first_objects_on_a_slow_link_are_small() {
     let site = Plan::new(1, 1, None).found();
-    site.cut_off(true);
+    site.set_isolated(true);
     site.write_at(1, 100_000, 1);
     site.bucket.set_faults(BucketFaults { upload_bytes_per_s: 400, ..Default::default() });
-    site.cut_off(false);
+    site.set_isolated(false);
     site.wait(45);
     assert!(!site.keys_in("manifests/").is_empty());
 }
@@ -97,10 +97,10 @@ fn a_listing_goes_on_after_a_failed_page() {
 #[test]
 fn a_backlog_shrinks_on_a_link_that_is_a_fifth_faster_than_the_producers() {
     let site = Plan::new(1, 1, None).found();
-    site.cut_off(true);
+    site.set_isolated(true);
     site.write_at(2, 50_000, 12);
     site.bucket.set_faults(BucketFaults { upload_bytes_per_s: 60_000, ..Default::default() });
-    site.cut_off(false);
+    site.set_isolated(false);
     site.write_at(2, 50_000, 14);
     let before = site.behind_bytes();
     site.write_at(2, 50_000, 30);

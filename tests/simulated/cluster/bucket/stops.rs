@@ -129,7 +129,7 @@ fn partitions_that_lose_their_majority_with_a_stopped_node_spoil_no_later_point(
     });
 }
 
-/// The producer has records there at the last cut, and tries to commit before the node has gone.
+/// The producer has records there at the last cluster snapshot, and tries to commit before the node has gone.
 #[test]
 fn no_later_point_has_a_part_of_a_transaction_with_such_a_partition() {
     for_seeds(6, |seed| {
@@ -190,7 +190,7 @@ fn five_nodes_that_have_served_transactions_stop_one_by_one() {
 fn a_node_that_stops_without_a_bucket_is_not_held_after_its_restart() {
     let site = with_fragile_topics(1);
     let cluster = &site.stage.cluster;
-    site.cut_off(true);
+    site.set_isolated(true);
     site.wait(2);
     for (node, topic) in [(1, "first"), (2, "second")] {
         cluster.stop_together(&[node]);
@@ -226,11 +226,11 @@ fn a_node_that_returns_and_crashes_spoils_the_points_again() {
 fn writes_resume_after_a_stop_that_had_no_bucket() {
     let site = with_topics(Plan::new(1, 3, None));
     let cluster = &site.stage.cluster;
-    site.cut_off(true);
+    site.set_isolated(true);
     let began = cluster.sim.now();
     cluster.stop_together(&[1, 2]);
     assert!(cluster.sim.now() < began + Duration::from_secs(5), "the stop waits for the bucket");
-    site.cut_off(false);
+    site.set_isolated(false);
     [1, 2].into_iter().for_each(|node| cluster.revive(node));
     site.fill().unwrap();
     site.restored_whole().unwrap().compare(TIERED).unwrap();

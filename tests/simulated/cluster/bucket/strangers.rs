@@ -104,11 +104,11 @@ fn no_backup_begins_in_the_place_of_one_that_has_gone() {
 fn a_request_that_is_lost_at_a_start_delays_the_backup_only_briefly() {
     let site = Plan::new(1, 1, None).found();
     let (sim, node) = (&site.stage.cluster.sim, site.stage.cluster.node(1));
-    site.cut_off(true);
+    site.set_isolated(true);
     sim.crash(node, CrashKind::Kill);
     site.stage.restart_stopped();
     site.wait(5);
-    site.cut_off(false);
+    site.set_isolated(false);
     let before = newest(&site.bucket);
     site.wait(20);
     assert!(newest(&site.bucket) > before);

@@ -135,14 +135,14 @@ fn outlast_an_outage(seed: u64, mutation: Option<Mutation>) -> Result<(), String
     let site = with_topics(Plan::new(seed, 1, mutation));
     site.begin_writing();
     site.await_remote_part(TIERED);
-    site.cut_off(true);
+    site.set_isolated(true);
     let end = || site.ask(|client| async move { client.listed_offset(TIERED, -1).await });
     let before = end();
     site.wait(10);
     site.stage.settle()?;
     assert!(end() > before + 200, "writes wait for the bucket");
     site.wait(100);
-    site.cut_off(false);
+    site.set_isolated(false);
     site.await_backup()?;
     site.wait(5);
     assert!(

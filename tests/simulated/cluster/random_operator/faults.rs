@@ -16,7 +16,7 @@ impl Operator {
             Kind::CrashAtAnyStep => stage.crash_at_any_moment(node)?,
             Kind::Pause => cluster.sim.pause(cluster.node(node)),
             Kind::Isolate => cluster.isolate(node),
-            Kind::CutLinks => stage.cut_links(),
+            Kind::BlockLinks => stage.block_links(),
             Kind::FlappingLink => stage.flap()?,
             Kind::SlowNetwork => stage.slow_network(),
             Kind::ClockJump => stage.jump_clock(),
@@ -36,7 +36,7 @@ impl Operator {
         }
         let impaired = match kind {
             Kind::Crash | Kind::CrashAll | Kind::FlappingLink | Kind::ClockJump => Vec::new(),
-            Kind::CutLinks | Kind::SlowNetwork => self.nodes(),
+            Kind::BlockLinks | Kind::SlowNetwork => self.nodes(),
             _ => vec![node],
         };
         self.impaired.extend(impaired.into_iter().map(|node| (node, kind)));

@@ -83,7 +83,7 @@ fn writes_go_on_within_a_second_when_a_site_is_killed() {
 }
 
 #[test]
-fn writes_go_on_within_three_seconds_when_a_site_is_cut_off() {
+fn writes_go_on_within_three_seconds_when_a_site_is_isolated() {
     for_seeds(4, |seed| {
         lose_a_site(seed, seconds(3), |stage, lost| match seed % 2 {
             0 => stage.cluster.isolate(lost),
@@ -95,7 +95,7 @@ fn writes_go_on_within_three_seconds_when_a_site_is_cut_off() {
 /// The metadata must reach every node, whatever `leader.racks` says.
 #[test]
 #[ignore = "long: tests/simulate.sh --long runs it"]
-fn leaders_stay_where_they_are_while_one_link_is_cut() {
+fn leaders_stay_where_they_are_while_one_link_is_blocked() {
     for_seeds(3, |seed| {
         let trial = Trial::new(seed, "fra,ams");
         let cluster = &trial.stage.cluster;

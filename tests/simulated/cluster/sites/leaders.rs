@@ -64,7 +64,7 @@ fn a_stopping_node_passes_over_a_preferred_site_that_lags() {
 }
 
 #[test]
-fn a_node_names_the_leaders_at_the_other_end_of_a_cut_link() {
+fn a_node_names_the_leaders_at_the_other_end_of_a_blocked_link() {
     let cluster = Plan::new(TRIANGLE_MS).with_topic("lon,ams", 3);
     cluster.block(1, 3);
     cluster.block(3, 1);

@@ -78,6 +78,6 @@ fn the_points_of_the_backup_are_consistent_at_200_ms() {
         assert!(later.len() > 4);
         later.iter().all(|point| point.consistent == point.number)
     };
-    assert!(!are_consistent(|it| it.cut_markers_wait = near().cut_markers_wait));
+    assert!(!are_consistent(|it| it.snapshot_markers_wait = near().snapshot_markers_wait));
     assert!(are_consistent(|_| {}));
 }

@@ -81,7 +81,7 @@ fn a_record_that_rots_fences_its_replica_for_good() {
 }
 
 #[test]
-fn a_fence_is_not_lost_when_the_recovery_that_found_damage_is_cut_off() {
+fn a_fence_is_not_lost_when_the_recovery_that_found_damage_is_interrupted() {
     for operation in 1..24 {
         let told: Shared<Option<Recovered>> = Rc::default();
         let slot = Rc::clone(&told);

@@ -177,7 +177,7 @@ impl Node {
         let id = broker.broker_id.0;
         let http = listed.and_then(|it| it.member.clone()).unwrap_or_default();
         let state = match () {
-            // A node that is cut off names the others to Kafka clients, so that they find them.
+            // A node that is isolated names the others to Kafka clients, so that they find them.
             _ if broker.is_fenced || listed.is_some_and(|it| !it.reachable) => State::Down,
             _ if http.leaving.is_some() => State::Leaving,
             _ if http.stands_by == Some(true) => State::Standby,

@@ -1,4 +1,4 @@
-//! A shard's part in a *cut*: the moment of the cluster that the next point is to show.
+//! A shard's part in a *cluster snapshot*: the consistent state of the cluster that the next point is to show.
 //!
 //! All nodes take each [`Step`] before any takes the next. So committed offsets are noted while no transaction commits,
 //! and before the records to which they refer. Commits may resume before the ends of the other partitions are noted: a
@@ -18,7 +18,7 @@ use crate::partition::Partition;
 use crate::shard::replicas::storage::FIRST_INDEX;
 use crate::shard::Broker;
 
-/// Commits go on after this time, whatever has become of the cut.
+/// Commits go on after this time, whatever has become of the snapshot.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The replicas that are looked at before other tasks run.
 const REPLICAS_AT_ONCE: usize = 1024;
@@ -33,7 +33,7 @@ pub(crate) enum Step {
     NoteState = 5,
 }
 
-pub(super) struct Cut {
+pub(super) struct ClusterSnapshot {
     pub id: u64,
     pub began: Instant,
     /// The partitions of `__transaction_state` that have had no commit under way, with their epochs.
@@ -41,12 +41,12 @@ pub(super) struct Cut {
     pub notes: BTreeMap<GroupId, Note>,
     /// The partitions that have had a commit marker since the pause, whose notes must stay.
     pub marked: BTreeSet<GroupId>,
-    /// When the offsets were noted. No partition has a commit marker from after the cut until then.
+    /// When the offsets were noted. No partition has a commit marker from after the snapshot until then.
     offsets_noted: Option<Instant>,
     pub is_uploading: bool,
 }
 
-/// What a leader has had at the cut.
+/// What a leader has had at the snapshot.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Note {
     pub term: Term,
@@ -55,22 +55,22 @@ pub(super) struct Note {
     pub end: i64,
 }
 
-/// What a replica says after the cut.
+/// What a replica says after the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub term: Term,
-    /// It has taken part in the cut as the leader of this term.
+    /// It has taken part in the snapshot as the leader of this term.
     pub is_noted: bool,
     /// It has never had a batch.
     pub is_empty: bool,
 }
 
-/// False if this shard has not taken the earlier steps of this cut.
+/// False if this shard has not taken the earlier steps of this snapshot.
 pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) -> bool {
     let now = broker.shard().now();
     let mut coordinators = Vec::new();
     if step == Step::Pause {
-        bucket.cut.replace(Some(Cut {
+        bucket.snapshot.replace(Some(ClusterSnapshot {
             id,
             began: now,
             coordinators: Vec::new(),
@@ -79,45 +79,49 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
             offsets_noted: None,
             is_uploading: false,
         }));
-        let timeout = broker.timings().cut_markers_wait;
+        let timeout = broker.timings().snapshot_markers_wait;
         coordinators = broker.transactions().pause(now + PAUSE_MAX, timeout).await;
     }
-    let mut cut = bucket.cut.borrow_mut();
-    let Some(cut) = cut.as_mut().filter(|cut| cut.id == id) else { return false };
+    let mut snapshot = bucket.snapshot.borrow_mut();
+    let Some(snapshot) = snapshot.as_mut().filter(|snapshot| snapshot.id == id) else {
+        return false;
+    };
     let image = broker.image();
     let groups_of =
         |name| image.topic(name).into_iter().flat_map(|it| &it.partitions).map(|it| it.group);
     match step {
-        Step::Pause => cut.coordinators = coordinators,
+        Step::Pause => snapshot.coordinators = coordinators,
         Step::NoteOffsets => {
-            cut.offsets_noted = Some(now);
+            snapshot.offsets_noted = Some(now);
             for group in groups_of(OFFSETS_TOPIC) {
                 let note = broker.partition(group).and_then(|it| Note::of(&it.borrow()));
-                cut.notes.extend(note.map(|note| (group, note)));
+                snapshot.notes.extend(note.map(|note| (group, note)));
             }
         }
         Step::NoteRecords => broker
             .partition_table()
             .partitions()
             .iter()
-            .for_each(|it| cut.note_records(&it.borrow())),
+            .for_each(|it| snapshot.note_records(&it.borrow())),
         Step::NoteState => {
             let groups = broker.state_topics().into_iter().flat_map(|it| groups_of(it.name));
-            for group in groups.filter(|it| !cut.marked.contains(it)) {
+            for group in groups.filter(|it| !snapshot.marked.contains(it)) {
                 let later = broker.partition(group).and_then(|it| Note::of(&it.borrow()));
-                match (cut.notes.get_mut(&group), later) {
+                match (snapshot.notes.get_mut(&group), later) {
                     (Some(note), Some(later)) if later.term == note.term => *note = later,
                     _ => {}
                 }
             }
         }
         Step::Resume => {
-            bucket.paused.set(bucket.paused.get() + PAUSE_MAX.min(now.saturating_since(cut.began)));
+            bucket
+                .paused
+                .set(bucket.paused.get() + PAUSE_MAX.min(now.saturating_since(snapshot.began)));
             let groups: Vec<GroupId> = groups_of(TRANSACTIONS_TOPIC).collect();
             let has_lasted = broker.transactions().resume();
-            for (number, epoch) in cut.coordinators.iter().filter(|_| has_lasted) {
+            for (number, epoch) in snapshot.coordinators.iter().filter(|_| has_lasted) {
                 let note = Note { term: Term(*epoch as u64), stable: 0, end: 0 };
-                cut.notes.extend(groups.get(*number as usize).map(|group| (*group, note)));
+                snapshot.notes.extend(groups.get(*number as usize).map(|group| (*group, note)));
             }
         }
     }
@@ -132,8 +136,8 @@ impl Note {
     }
 }
 
-impl Cut {
-    /// The first note counts. A leader that was elected during the cut may have a marker from its predecessor.
+impl ClusterSnapshot {
+    /// The first note counts. A leader that was elected during the snapshot may have a marker from its predecessor.
     pub(super) fn note_records(&mut self, partition: &Partition) {
         let has_led = self.offsets_noted.is_some_and(|time| partition.leads_since() < time);
         if let Some(note) =
@@ -169,10 +173,16 @@ pub(super) async fn standings(
 
 impl Bucket {
     pub(super) fn note(&self, id: u64, group: GroupId) -> Option<Note> {
-        self.cut.borrow().as_ref().filter(|cut| cut.id == id)?.notes.get(&group).copied()
+        self.snapshot
+            .borrow()
+            .as_ref()
+            .filter(|snapshot| snapshot.id == id)?
+            .notes
+            .get(&group)
+            .copied()
     }
 
-    pub(super) fn has_cut(&self, id: u64) -> bool {
-        self.cut.borrow().as_ref().is_some_and(|cut| cut.id == id)
+    pub(super) fn has_snapshot(&self, id: u64) -> bool {
+        self.snapshot.borrow().as_ref().is_some_and(|snapshot| snapshot.id == id)
     }
 }
