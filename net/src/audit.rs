@@ -65,7 +65,7 @@ pub enum Origin {
     Setting(&'static str),
     /// A node that asks to become a member.
     Join,
-    /// The restore of the point with this number.
+    /// The restore of the restore point with this number.
     Restore(u64),
     /// The link with this name.
     Link(String),

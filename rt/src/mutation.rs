@@ -54,7 +54,7 @@ mutations! {
     StableOffsetAhead,
     /// A compacted segment replaces the old ones before it is synced.
     SegmentSwapBeforeSync,
-    /// Transactions commit while the ends of partitions are noted for a point.
+    /// Transactions commit while the ends of partitions are noted for a restore point.
     CommitDuringSnapshot,
     /// A tombstone gets its delete horizon before a remote segment has it.
     TombstoneBeforeBackup,

@@ -68,7 +68,7 @@ pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     seeds.extend(access());
     seeds.extend(tiered_storage_and_restore());
     seeds.extend(objects());
-    seeds.extend(points());
+    seeds.extend(restore_points());
     seeds
 }
 
@@ -554,7 +554,7 @@ fn objects() -> [(&'static str, &'static str, Vec<u8>); 6] {
     ]
 }
 
-fn points() -> [(&'static str, &'static str, Vec<u8>); 2] {
+fn restore_points() -> [(&'static str, &'static str, Vec<u8>); 2] {
     let (id, manifest) = (TopicId(Uuid::from_u128(0x77)), Some(reference(Kind::Manifest)));
     let state = PartitionState { segments_end: 20, end: 25, manifest, ..PartitionState::empty(3) };
     let partitions = vec![(0, state), (1, PartitionState::empty(0))];
@@ -582,7 +582,7 @@ fn points() -> [(&'static str, &'static str, Vec<u8>); 2] {
         ..behind.clone()
     };
     [
-        ("point", "full", full.encode(&changes).0.concat()),
-        ("point", "behind", behind.encode(&Changes::default()).0.concat()),
+        ("restore_point", "full", full.encode(&changes).0.concat()),
+        ("restore_point", "behind", behind.encode(&Changes::default()).0.concat()),
     ]
 }

@@ -56,7 +56,7 @@ pub const DECODERS: &[(&str, Decoder)] = &[
     ("subscription", subscription),
     ("telemetry", telemetry),
     ("object", object),
-    ("point", point),
+    ("restore_point", restore_point),
     ("directory", simulated::directory),
     ("segment", simulated::segment),
     ("replay", simulated::replay),
@@ -298,7 +298,7 @@ pub fn telemetry(bytes: &[u8]) {
     }
 }
 
-/// An object in a bucket other than a point. All behind its header is also taken as a head with a right checksum.
+/// An object in a bucket other than a restore point. All behind its header is also taken as a head with a right checksum.
 pub fn object(bytes: &[u8]) {
     let rest = bytes.get(HEADER_BYTES..).unwrap_or_default();
     for kind in [Kind::Segment, Kind::Pack, Kind::Manifest, Kind::Metadata] {
@@ -334,8 +334,8 @@ fn head_and_body(object: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(u32::from_le_bytes(*header[8..].first_chunk()?) as usize)
 }
 
-/// A point in a bucket, as it is and with the length of its body and both checksums made right.
-pub fn point(bytes: &[u8]) {
+/// A restore point in a bucket, as it is and with the length of its body and both checksums made right.
+pub fn restore_point(bytes: &[u8]) {
     /// In the head, behind nine long numbers and three short ones.
     const BODY_FACTS: std::ops::Range<usize> = 84..92;
     let read = |bytes: &[u8]| {
@@ -360,5 +360,5 @@ pub fn point(bytes: &[u8]) {
         let numbers = [body.len() as u32, crc32c::crc32c(body)];
         facts.copy_from_slice(&numbers.map(u32::to_le_bytes).concat());
     }
-    read(&[&Kind::Point.seal(&head).0[..], body].concat());
+    read(&[&Kind::RestorePoint.seal(&head).0[..], body].concat());
 }

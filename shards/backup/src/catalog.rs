@@ -1,4 +1,4 @@
-//! The catalog: all that the bucket holds as of one point. It is immutable, and each point makes a new one. Pure.
+//! The catalog: all that the bucket holds as of one restore point. It is immutable, and each restore point makes a new one. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ const DELETED_MAX: usize = 1000;
 /// A topic and the number of one of its partitions.
 pub type PartitionKey = (TopicId, i32);
 
-/// The default is the catalog of a prefix without points.
+/// The default is the catalog of a prefix without restore points.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     pub summary: Summary,
-    /// The checksum of the point. 0 if that cannot be read, and the contents are those of an earlier one.
+    /// The checksum of the restore point. 0 if that cannot be read, and the contents are those of an earlier one.
     pub crc: u32,
     pub metadata: Option<Reference>,
     /// Those that a partition may need, oldest first.
@@ -59,12 +59,12 @@ impl Catalog {
         })
     }
 
-    /// Whether the next point must be a full one.
+    /// Whether the next restore point must be a full one.
     pub fn is_broken(&self) -> bool {
         self.crc == 0
     }
 
-    /// Applies the next point, or any full one. After an error this catalog must not be used.
+    /// Applies the next restore point, or any full one. After an error this catalog must not be used.
     pub(crate) fn apply(
         &mut self,
         summary: Summary,

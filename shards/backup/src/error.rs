@@ -12,7 +12,7 @@ pub enum Error {
     /// The operator must change the settings, the credentials or the store.
     #[error("{0}")]
     Refused(String),
-    /// Somebody else has written the point with this number.
+    /// Somebody else has written the restore point with this number.
     #[error("another writer has created point {0}")]
     Taken(u64),
     #[error("the object {0} is missing")]

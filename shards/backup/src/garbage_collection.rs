@@ -1,8 +1,8 @@
-//! Deletes what no point of the history needs.
+//! Deletes what no restore point of the history needs.
 //!
-//! First a point says which one is the *oldest* from now on. That proves that this cluster still owns the prefix, and no
-//! later restore chooses an older one. An object that is born after point N is introduced by point N + 1 or never. So
-//! one that is born before the oldest point is needed only if that point refers to it, or a later adoption does.
+//! First a restore point says which one is the *oldest* from now on. That proves that this cluster still owns the prefix, and no
+//! later restore chooses an older one. An object that is born after restore point N is introduced by restore point N + 1 or never. So
+//! one that is born before the oldest restore point is needed only if that restore point refers to it, or a later adoption does.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(1800);
 const MANIFESTS_AT_ONCE: usize = 4;
 const COLLECTED: [Kind; 4] = [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::Metadata];
 
-/// Whether the prefix has anything that a garbage collection could delete, apart from points.
+/// Whether the prefix has anything that a garbage collection could delete, apart from restore points.
 pub async fn has_objects(store: &Store) -> Result<bool, Error> {
     let is_object = |name: &str| Reference::parse_name(name).is_some();
     let first = |kind: Kind| store.list_until(kind.directory(), "", history::LONG_LIST, is_object);
@@ -26,7 +26,7 @@ pub async fn has_objects(store: &Store) -> Result<bool, Error> {
     Ok(names.iter().flatten().any(|name| is_object(name)))
 }
 
-/// The point that is to be the oldest, if that is a later one than so far.
+/// The restore point that is to be the oldest, if that is a later one than so far.
 pub async fn horizon(
     store: &Store,
     newest: &Summary,
@@ -43,7 +43,7 @@ pub async fn horizon(
     if last <= newest.oldest {
         return Ok(None);
     }
-    // The history begins with a point that can be restored.
+    // The history begins with a restore point that can be restored.
     let consistent = history::summary(store, last).await?.consistent;
     if consistent <= newest.oldest {
         return Ok(None);
@@ -59,12 +59,13 @@ pub async fn collect_garbage(store: &Store, newest: &Catalog) -> Result<usize, E
     for number in adoptions.chain([&oldest]) {
         mark(store, &history::load(store, *number).await?, &mut needed).await?;
     }
-    let points = history::numbers(store, 0).await?.into_iter().filter(|number| *number < oldest);
+    let restore_points =
+        history::numbers(store, 0).await?.into_iter().filter(|number| *number < oldest);
     let copies = history::numbers_in(store, history::COPIES, 0).await?.into_iter();
     let copies = copies.filter(|number| *number < oldest).map(history::copy_key);
-    let points: Vec<String> = copies.chain(points.map(Summary::key)).collect();
-    store.delete(&points).await?;
-    let mut count = points.len();
+    let restore_points: Vec<String> = copies.chain(restore_points.map(Summary::key)).collect();
+    store.delete(&restore_points).await?;
+    let mut count = restore_points.len();
     for directory in COLLECTED.map(Kind::directory) {
         let is_garbage = |(born, id)| born < oldest && !needed.contains(&id);
         let mut garbage = Vec::new();

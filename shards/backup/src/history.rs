@@ -1,8 +1,8 @@
-//! The chain of points: finds the newest one, loads the catalog of any one, searches by time, and adds the next.
+//! The chain of restore points: finds the newest one, loads the catalog of any one, searches by time, and adds the next.
 //!
-//! A point is created only if its number is free, so each number has one winner. That fences every writer that has
-//! not seen the newest point. The winner also writes a copy, because a point may have the only reference to objects
-//! with the only copy of records. It is read if the point is missing or corrupt.
+//! A restore point is created only if its number is free, so each number has one winner. That fences every writer that has
+//! not seen the newest restore point. The winner also writes a copy, because a restore point may have the only reference to objects
+//! with the only copy of records. It is read if the restore point is missing or corrupt.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -17,20 +17,20 @@ use crate::{Catalog, Error, Store};
 pub use crate::salvage::{load_despite_damage, Unreadable};
 pub use crate::search::at;
 
-/// At least every so many points one is full.
+/// At least every so many restore points one is full.
 const FULL_EVERY: u64 = 60;
 pub(crate) const COPIES: &str = "point-copies";
-/// The points that are read at the same time.
+/// The restore points that are read at the same time.
 const READ_AT_ONCE: usize = 16;
-/// A point of up to this size takes one request.
+/// A restore point of up to this size takes one request.
 const FIRST_READ_BYTES: u64 = 256 << 10;
-/// For the list of the last points, and for that of all.
+/// For the list of the last restore points, and for that of all.
 const SHORT_LIST: Duration = Duration::from_secs(10);
 pub(crate) const LONG_LIST: Duration = Duration::from_secs(120);
 
-/// The numbers of the points from `first` on, ascending.
+/// The numbers of the restore points from `first` on, ascending.
 pub async fn numbers(store: &Store, first: u64) -> Result<Vec<u64>, Error> {
-    numbers_in(store, Kind::Point.directory(), first).await
+    numbers_in(store, Kind::RestorePoint.directory(), first).await
 }
 
 pub(crate) async fn numbers_in(
@@ -49,7 +49,7 @@ pub(crate) async fn numbers_in(
     Ok(numbers)
 }
 
-/// The catalog of the newest point. `known` is an earlier result, which saves reads.
+/// The catalog of the newest restore point. `known` is an earlier result, which saves reads.
 pub async fn newest(store: &Store, known: Option<&Arc<Catalog>>) -> Result<Arc<Catalog>, Error> {
     if let Some(known) = known.filter(|known| known.number() > 0) {
         match numbers(store, known.number()).await?.last() {
@@ -69,23 +69,23 @@ pub async fn newest(store: &Store, known: Option<&Arc<Catalog>>) -> Result<Arc<C
     newest_readable(store, &all).await.map(Arc::new)
 }
 
-/// The catalog of exactly this point.
+/// The catalog of exactly this restore point.
 pub async fn load(store: &Store, number: u64) -> Result<Catalog, Error> {
     let full = summary(store, number).await?.full;
     let (catalog, outcome) = extend(store, Catalog::default(), full..=number).await;
     outcome.map(|()| catalog)
 }
 
-/// Applies points up to the first one that fails.
+/// Applies restore points up to the first one that fails.
 pub(crate) async fn extend(
     store: &Store,
     mut catalog: Catalog,
     numbers: RangeInclusive<u64>,
 ) -> (Catalog, Result<(), Error>) {
-    let mut points = std::pin::pin!(points(store, numbers));
-    while let Some((number, point)) = points.next().await {
+    let mut restore_points = std::pin::pin!(restore_points(store, numbers));
+    while let Some((number, restore_point)) = restore_points.next().await {
         let mut next = catalog.clone();
-        let applied = point.and_then(|(summary, changes, crc)| {
+        let applied = restore_point.and_then(|(summary, changes, crc)| {
             next.apply(summary, changes, crc)
                 .map_err(|fault| Error::of_format(&Summary::key(number), fault))
         });
@@ -98,14 +98,15 @@ pub(crate) async fn extend(
     (catalog, Ok(()))
 }
 
-pub(crate) type Point = (Summary, Changes, u32);
+pub(crate) type RestorePoint = (Summary, Changes, u32);
 
-pub(crate) fn points(
+pub(crate) fn restore_points(
     store: &Store,
     numbers: RangeInclusive<u64>,
-) -> impl Stream<Item = (u64, Result<Point, Error>)> + '_ {
-    let read =
-        async |number| either_copy(number, async |key| point_at(store, key, number).await).await;
+) -> impl Stream<Item = (u64, Result<RestorePoint, Error>)> + '_ {
+    let read = async |number| {
+        either_copy(number, async |key| restore_point_at(store, key, number).await).await
+    };
     stream::iter(numbers)
         .map(move |number| async move { (number, read(number).await) })
         .buffered(READ_AT_ONCE)
@@ -115,19 +116,20 @@ pub(crate) fn points(
 pub(crate) fn originals(
     store: &Store,
     numbers: RangeInclusive<u64>,
-) -> impl Stream<Item = (u64, Result<Point, Error>)> + '_ {
-    let read =
-        move |number| async move { (number, point_at(store, &Summary::key(number), number).await) };
+) -> impl Stream<Item = (u64, Result<RestorePoint, Error>)> + '_ {
+    let read = move |number| async move {
+        (number, restore_point_at(store, &Summary::key(number), number).await)
+    };
     stream::iter(numbers).map(read).buffered(READ_AT_ONCE)
 }
 
-async fn point_at(store: &Store, key: &str, number: u64) -> Result<Point, Error> {
+async fn restore_point_at(store: &Store, key: &str, number: u64) -> Result<RestorePoint, Error> {
     let check = |bytes: bytes::Bytes| match summary_in(&bytes, number)? {
         (_, length) if length > FIRST_READ_BYTES => Ok(Err(length)),
         _ => Summary::decode_whole(&bytes).map(Ok),
     };
     match store.read(key, 0..FIRST_READ_BYTES, check).await? {
-        Ok(point) => Ok(point),
+        Ok(restore_point) => Ok(restore_point),
         Err(length) => store.read(key, 0..length, |bytes| Summary::decode_whole(&bytes)).await,
     }
 }
@@ -136,7 +138,7 @@ pub(crate) fn copy_key(number: u64) -> String {
     format!("{COPIES}/{number:020}")
 }
 
-/// Reads a point, or else its copy. If both are lost, the error is that of the point.
+/// Reads a restore point, or else its copy. If both are lost, the error is that of the restore point.
 async fn either_copy<T>(
     number: u64,
     read: impl AsyncFn(&str) -> Result<T, Error>,
@@ -151,9 +153,9 @@ async fn either_copy<T>(
     }
 }
 
-/// The checksum by which the next point refers to this one.
+/// The checksum by which the next restore point refers to this one.
 pub async fn checksum(store: &Store, number: u64) -> Result<u32, Error> {
-    let check = |bytes: bytes::Bytes| Ok(Kind::Point.open(&bytes)?.1);
+    let check = |bytes: bytes::Bytes| Ok(Kind::RestorePoint.open(&bytes)?.1);
     either_copy(number, async |key| store.read(key, 0..SUMMARY_MAX_BYTES, check).await).await
 }
 
@@ -162,7 +164,7 @@ pub async fn summary(store: &Store, number: u64) -> Result<Summary, Error> {
     either_copy(number, async |key| store.read(key, 0..SUMMARY_MAX_BYTES, check).await).await
 }
 
-/// The summaries of these points, as far as they are not lost.
+/// The summaries of these restore points, as far as they are not lost.
 pub async fn summaries(store: &Store, numbers: RangeInclusive<u64>) -> Result<Vec<Summary>, Error> {
     let read = stream::iter(numbers).map(|number| summary(store, number)).buffered(READ_AT_ONCE);
     read.collect::<Vec<_>>()
@@ -172,18 +174,18 @@ pub async fn summaries(store: &Store, numbers: RangeInclusive<u64>) -> Result<Ve
         .collect()
 }
 
-/// The summary at the start of a point, and the length of that point.
+/// The summary at the start of a restore point, and the length of that restore point.
 fn summary_in(start: &[u8], number: u64) -> Result<(Summary, u64), FormatError> {
     let decoded = Summary::decode(start)?;
     let is_it = decoded.0.number == number;
     is_it.then_some(decoded).ok_or(FormatError::Contradiction("it is another point"))
 }
 
-/// Writes the point after `before`, and returns its catalog. Of `summary`, this sets the numbers of points other than
+/// Writes the restore point after `before`, and returns its catalog. Of `summary`, this sets the numbers of restore points other than
 /// `oldest`. A claim has only what `changes` lists.
 ///
 /// After [`Error::Taken`] or [`Error::Missing`], `before` was not the newest catalog.
-/// `announce` gets the catalog before its point is written, and can prevent that.
+/// `announce` gets the catalog before its restore point is written, and can prevent that.
 pub async fn append(
     store: &Store,
     before: &Catalog,
@@ -211,7 +213,7 @@ pub async fn append(
     if !store.create(&key, chunks.clone()).await? {
         return Err(Error::Taken(number));
     }
-    // The number is free again when its point is garbage-collected, and all are free in a bucket that was emptied.
+    // The number is free again when its restore point is garbage-collected, and all are free in a bucket that was emptied.
     let listed = numbers(store, before.number()).await?;
     if before.number() > 0
         && listed.first() != Some(&before.number())

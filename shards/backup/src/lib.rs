@@ -1,6 +1,6 @@
 //! What a cluster keeps in a bucket, and how it is written, read, checked and collected.
 //!
-//! No object is ever overwritten. *Points* are the only record of what the bucket holds: applied one after the other,
+//! No object is ever overwritten. *Restore points* are the only record of what the bucket holds: applied one after the other,
 //! they give the [`Catalog`]. FORMAT.md specifies the bytes. This crate knows no partition and no other node; the
 //! broker decides what is uploaded and when. A [`Store`] and a [`Reader`] belong to one shard, and a catalog is shared.
 

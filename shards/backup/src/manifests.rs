@@ -1,6 +1,6 @@
 //! Reads and writes the manifest of a partition with its pages.
 //!
-//! A busy partition gets a new manifest for each point. So its older entries move to pages, which are written once.
+//! A busy partition gets a new manifest for each restore point. So its older entries move to pages, which are written once.
 
 use std::ops::Range;
 

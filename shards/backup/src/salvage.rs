@@ -1,24 +1,24 @@
-//! Builds a catalog although some points of its chain cannot be read.
+//! Builds a catalog although some restore points of its chain cannot be read.
 //!
-//! It begins with the longest readable part of the chain, and adds what the later points say. What only an unreadable
-//! point has said is unknown: its packs, and the state of partitions that have not changed since.
+//! It begins with the longest readable part of the chain, and adds what the later restore points say. What only an unreadable
+//! restore point has said is unknown: its packs, and the state of partitions that have not changed since.
 
 use std::sync::Arc;
 
 use futures_util::StreamExt;
 
 use crate::format::{Changes, Kind, PartitionState, Quality, Reference};
-use crate::history::{extend, load, points, summary};
+use crate::history::{extend, load, restore_points, summary};
 use crate::{Catalog, Error, Store};
 
-/// How many points are passed in the search for a readable one.
+/// How many restore points are passed in the search for a readable one.
 const DAMAGED_MAX: usize = 200;
 
-/// A point, and why it cannot be used.
+/// A restore point, and why it cannot be used.
 pub type Unreadable = (u64, Error);
 
-/// If the newest point cannot be read, the result is a broken catalog with its number. It has the remote segments of the
-/// later points, because the disks may not have their records any more. What was in packs is uploaded again.
+/// If the newest restore point cannot be read, the result is a broken catalog with its number. It has the remote segments of the
+/// later restore points, because the disks may not have their records any more. What was in packs is uploaded again.
 pub(crate) async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
     let Some(&newest) = numbers.last() else { return Ok(Catalog::default()) };
     let mut catalog = last_whole(store, numbers).await?;
@@ -34,7 +34,7 @@ pub(crate) async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Ca
         }
         tracing::error!("{loss}; the backup goes on with what the other points say");
         catalog.packs.retain(|pack| pack.born < whole);
-        // An unreadable point may have been an adoption. The next one is full, and has its objects too.
+        // An unreadable restore point may have been an adoption. The next one is full, and has its objects too.
         catalog.adoptions.push(newest + 1);
         (catalog.summary.number, catalog.summary.quality, catalog.crc) =
             (newest, Quality::Inconsistent, 0);
@@ -42,7 +42,7 @@ pub(crate) async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Ca
     Ok(catalog)
 }
 
-/// The catalog of a point as far as it is known, for a restore, and the points that it lacks.
+/// The catalog of a restore point as far as it is known, for a restore, and the restore points that it lacks.
 pub async fn load_despite_damage(
     store: &Store,
     number: u64,
@@ -65,7 +65,7 @@ pub async fn load_despite_damage(
     Ok((catalog, unreadable))
 }
 
-/// The catalog of the last of these points whose chain is whole. Without one, an empty catalog before the points searched.
+/// The catalog of the last of these restore points whose chain is whole. Without one, an empty catalog before the restore points searched.
 async fn last_whole(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
     let mut below = u64::MAX;
     for &number in numbers.iter().rev().take(DAMAGED_MAX) {
@@ -91,24 +91,24 @@ async fn last_whole(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
     Ok(empty)
 }
 
-/// Applies the readable points up to `last`, with their partitions as `adapt` makes them.
+/// Applies the readable restore points up to `last`, with their partitions as `adapt` makes them.
 async fn add_later(
     store: &Store,
     catalog: &mut Catalog,
     last: u64,
     adapt: fn(&PartitionState) -> PartitionState,
 ) -> Result<Vec<Unreadable>, Error> {
-    let mut points = std::pin::pin!(points(store, catalog.number() + 1..=last));
+    let mut restore_points = std::pin::pin!(restore_points(store, catalog.number() + 1..=last));
     let (mut unreadable, mut is_first) = (Vec::new(), true);
-    while let Some((number, point)) = points.next().await {
-        match point {
+    while let Some((number, restore_point)) = restore_points.next().await {
+        match restore_point {
             Ok((summary, changes, crc)) => {
                 // A claim has replaced the whole catalog, which had other records at the same offsets.
                 if summary.claim != catalog.summary.claim {
                     catalog.topics.clear();
                     catalog.packs.retain(|pack| pack.born + 1 >= summary.claim);
                 }
-                // The chain has ended here, so the point does not follow the one before it.
+                // The chain has ended here, so the restore point does not follow the one before it.
                 if is_first {
                     unreadable.push((number - 1, Error::Gap));
                 }
@@ -126,10 +126,10 @@ async fn add_later(
     Ok(unreadable)
 }
 
-/// Stands for the packs of an unreadable point. No object has its name, so a reader reports the offsets that it lacks.
-fn unknown_pack(point: u64) -> Reference {
+/// Stands for the packs of an unreadable restore point. No object has its name, so a reader reports the offsets that it lacks.
+fn unknown_pack(restore_point: u64) -> Reference {
     Reference {
-        born: point - 1,
+        born: restore_point - 1,
         id: [0; 16],
         kind: Kind::Pack,
         head_bytes: 0,

@@ -165,7 +165,7 @@ impl Store {
         }
     }
 
-    /// Refuses a store that would let two clusters write the same point.
+    /// Refuses a store that would let two clusters write the same restore point.
     pub async fn check_conditions(&self) -> Result<(), Error> {
         let key = format!("probes/{:032x}", u128::from_be_bytes(self.shard().entropy()));
         self.create(&key, vec![Bytes::from_static(b"first")]).await?;

@@ -1,4 +1,4 @@
-//! Checks that a point can be restored, and that the history is whole. It needs only the bucket, and writes nothing.
+//! Checks that a restore point can be restored, and that the history is whole. It needs only the bucket, and writes nothing.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,16 +17,16 @@ pub struct Damage {
     pub reason: Error,
 }
 
-/// Reads all points of the history, and checks that each follows the one before it.
+/// Reads all restore points of the history, and checks that each follows the one before it.
 pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error> {
-    let mut points =
+    let mut restore_points =
         std::pin::pin!(history::originals(store, newest.oldest.max(1)..=newest.number));
     let (mut before, mut damage) = (None, Vec::new());
-    while let Some((number, point)) = points.next().await {
+    while let Some((number, restore_point)) = restore_points.next().await {
         let follows = |summary: &Summary| {
             summary.is_full() || before.is_none_or(|crc| crc == summary.previous_crc)
         };
-        let reason = match &point {
+        let reason = match &restore_point {
             Ok((summary, ..)) if follows(summary) => None,
             Ok(_) => {
                 let fault = FormatError::Contradiction("it does not follow the point before it");
@@ -36,9 +36,9 @@ pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error
             Err(error) => return Err(error.clone()),
         };
         damage.extend(reason.map(|reason| (number, Damage { records: None, reason })));
-        before = point.ok().map(|(.., crc)| crc);
+        before = restore_point.ok().map(|(.., crc)| crc);
     }
-    // A running cluster may have garbage-collected points meanwhile.
+    // A running cluster may have garbage-collected restore points meanwhile.
     let oldest =
         if damage.is_empty() { 0 } else { history::newest(store, None).await?.summary.oldest };
     Ok(damage

@@ -18,7 +18,7 @@ pub struct Object {
 }
 
 impl Object {
-    /// `born` is the number of the newest point.
+    /// `born` is the number of the newest restore point.
     pub fn new(shard: &Shard, kind: Kind, born: u64, head: &[u8], body: Vec<Bytes>) -> Object {
         let (start, crc) = kind.seal(head);
         let (head_bytes, body_bytes) =

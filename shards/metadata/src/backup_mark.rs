@@ -1,11 +1,11 @@
 //! What the cluster has last written to its bucket. Pure; any shard.
 //!
 //! A copy of the cluster has the same id, so only this tells its restore points from the cluster's own. It changes
-//! before each point is written, and is not part of the image, so that no shard has to follow it.
+//! before each restore point is written, and is not part of the image, so that no shard has to follow it.
 //!
 //! ```text
-//! mark: serial u64, url str, is restored u8, list<point>, list<former point>
-//! point: number u64, checksum u32
+//! mark: serial u64, url str, is restored u8, list<restore point>, list<former restore point>
+//! restore point: number u64, checksum u32
 //! ```
 
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub struct BackupMark {
     pub url: String,
     /// The cluster has been restored, so topics without tiered storage may have records only in the bucket.
     pub is_restored: bool,
-    /// The points that may have been written, latest attempt first, and then the last ones that are known to be. Number 0
+    /// The restore points that may have been written, latest attempt first, and then the last ones that are known to be. Number 0
     /// stands for an empty prefix, and checksum 0 for an unknown one.
     pub points: Vec<(u64, u32)>,
     /// The same of the prefix that the cluster had before.

@@ -4,7 +4,7 @@
 //! partitions fill them, and the leader of `__meta` finishes it. Until then clients cannot use these partitions.
 //!
 //! ```text
-//! restore: id u64, point u64, newest u64, option<{source [16], id [16], name str}>, with_offsets u8, download u8,
+//! restore: id u64, restore point u64, newest u64, option<{source [16], id [16], name str}>, with_offsets u8, download u8,
 //!          accepts_loss u8, is_prepared u8
 //! step:    1, restore, largest leader epoch u64, next producer id i64 | 2 to 5, id u64
 //! ```
@@ -24,7 +24,7 @@ use super::state::State;
 pub struct Restore {
     /// A random number.
     pub id: u64,
-    /// The point that is restored, and the newest one at the time of the order.
+    /// The restore point that is restored, and the newest one at the time of the order.
     pub point: u64,
     pub newest: u64,
     /// None: the whole cluster.
@@ -40,7 +40,7 @@ pub struct Restore {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoredTopic {
-    /// Its id in the point.
+    /// Its id in the restore point.
     pub source: TopicId,
     /// The id and the name that it gets.
     pub id: TopicId,

@@ -1,6 +1,6 @@
-//! One cycle of the backup: takes a snapshot of the cluster, has the leaders upload, and says what the next point changes.
+//! One cycle of the backup: takes a snapshot of the cluster, has the leaders upload, and says what the next restore point changes.
 //!
-//! A point is *consistent* if every partition has had a confirmed leader at the cluster snapshot, and has been uploaded up to it.
+//! A restore point is *consistent* if every partition has had a confirmed leader at the cluster snapshot, and has been uploaded up to it.
 //! One whose majority is on cleanly stopped nodes needs neither (`bucket/frozen.rs`).
 //! For a partition of `__transaction_state` the first is enough: that topic is not copied, because a restore aborts
 //! all transactions that are open.
@@ -28,7 +28,7 @@ pub(super) struct Cycle {
     pub changes: Changes,
     /// The reason of the first one names its partition.
     pub behind: Vec<Behind>,
-    /// A node does not get to the catalog by the points, so the next one is to be full.
+    /// A node does not get to the catalog by the restore points, so the next one is to be full.
     pub wants_full: bool,
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn run(broker: &Broker, catalog: &Catalog) -> Option<Cycle> {
             reason: reason.clone(),
         }));
     }
-    // A topic that was deleted meanwhile is left out, so that it cannot spoil the point.
+    // A topic that was deleted meanwhile is left out, so that it cannot spoil the restore point.
     let now = broker.controller().image();
     behind.retain(|it| now.partition_by_group(it.group).is_some());
     upload::put_losses_first(&mut behind);

@@ -16,8 +16,8 @@ documents! {
         now_ms: i64,
         interval_ms: u64,
         history_ms: u64,
-        newest: Option<Point>,
-        consistent: Option<ConsistentPoint>,
+        newest: Option<RestorePoint>,
+        consistent: Option<ConsistentRestorePoint>,
         oldest: Option<u64>,
         topics: usize,
         bytes: u64,
@@ -25,7 +25,7 @@ documents! {
         restore: Option<RunningRestore>,
     }
 
-    struct Point {
+    struct RestorePoint {
         number: u64,
         time_ms: i64,
         cluster_id: String,
@@ -35,7 +35,7 @@ documents! {
         behind_bytes: u64,
     }
 
-    struct ConsistentPoint {
+    struct ConsistentRestorePoint {
         number: u64,
         time_ms: i64,
     }
@@ -53,16 +53,16 @@ documents! {
     }
 
     /// `GET /backup/points`.
-    struct Points {
-        points: Vec<Point>,
-        oldest: Option<Point>,
+    struct RestorePoints {
+        points: Vec<RestorePoint>,
+        oldest: Option<RestorePoint>,
     }
 
     /// `POST /backup/restore`.
     struct RestorePlan {
         id: String,
         topic: Option<String>,
-        point: Point,
+        point: RestorePoint,
         topics: Vec<PlannedTopic>,
         users: usize,
         acls: usize,
@@ -99,9 +99,9 @@ documents! {
     struct Reclaimed {
         url: String,
         was_owner: bool,
-        /// The point from which the backup continues. None if it begins anew.
+        /// The restore point from which the backup continues. None if it begins anew.
         from_point: Option<u64>,
-        /// The last point of the other writer, if there is one.
+        /// The last restore point of the other writer, if there is one.
         displaced_point: Option<u64>,
     }
 }

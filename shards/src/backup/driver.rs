@@ -1,4 +1,4 @@
-//! Writes the points while this node leads `__meta`, and has the garbage collected.
+//! Writes the restore points while this node leads `__meta`, and has the garbage collected.
 //!
 //! It writes nothing to a prefix that it does not own (`ownership.rs`), unless an operator has ordered a restore of it.
 
@@ -11,14 +11,14 @@ use metadata::{Image, Restore, State, META_GROUP};
 use rt::{Instant, Task};
 
 use super::cycle;
-use super::last_point::Served;
+use super::last_restore_point::Served;
 use crate::backup::bucket::ownership::{self, Mark, Ownership};
 use crate::backup::bucket::{calls, view, Bucket};
 use crate::cluster::membership::decides;
 use crate::shard::Broker;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// A point that is not consistent is followed by the next one after this time, a few times in a row.
+/// A restore point that is not consistent is followed by the next one after this time, a few times in a row.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const QUICK_RETRIES: u32 = 10;
 /// Garbage is collected six times within the history, but at least this often, and soon after a start.
@@ -30,11 +30,11 @@ struct Driver<'a> {
     bucket: &'a Bucket,
     /// The store was found to honour conditions.
     is_checked: bool,
-    /// The last attempt has not ended with a point, so somebody else may have written one.
+    /// The last attempt has not ended with a restore point, so somebody else may have written one.
     is_in_doubt: bool,
     /// The metadata that were uploaded last, by the version of their image.
     metadata: Option<(u64, Reference)>,
-    /// The point that the next one is to name as the oldest.
+    /// The restore point that the next one is to name as the oldest.
     oldest: Option<u64>,
     next_gc_at: Instant,
     gc_task: Option<Task<()>>,
@@ -60,12 +60,13 @@ pub(super) async fn run(broker: Broker) {
         mark: None,
     };
     let (mut due, mut failures, mut known) = (shard.now(), 0, None);
-    while !bucket.last_point.is_closed.get() {
-        // Each step of a restore may need a point.
+    while !bucket.last_restore_point.is_closed.get() {
+        // Each step of a restore may need a restore point.
         let restore = broker.controller().image().restore().cloned();
         let mut served = Served::take(bucket);
-        // A point after the last one would have its snapshot taken while nodes stop, and would not be consistent.
-        let is_due = (shard.now() >= due || restore != known) && !bucket.has_last_point(None);
+        // A restore point after the last one would have its snapshot taken while nodes stop, and would not be consistent.
+        let is_due =
+            (shard.now() >= due || restore != known) && !bucket.has_last_restore_point(None);
         if !decides(broker) || (!is_due && served.is_empty()) {
             drop(served);
             driver.is_in_doubt |= !decides(broker);
@@ -106,7 +107,7 @@ fn term(broker: &Broker) -> u64 {
     broker.groups().status(META_GROUP).map_or(0, |status| status.term.0)
 }
 
-/// Of a point that is not consistent.
+/// Of a restore point that is not consistent.
 pub(super) fn summary(broker: &Broker, bucket: &Bucket, before: &Catalog) -> Summary {
     Summary {
         cluster: broker.image().cluster_id(),
@@ -123,7 +124,7 @@ impl Driver<'_> {
     async fn turn(&mut self) -> Result<bool, Error> {
         let (broker, store) = (self.broker, self.bucket.store());
         let is_in_doubt = std::mem::replace(&mut self.is_in_doubt, true);
-        // Before the points are read, so that they include all that this mark knows to be written.
+        // Before the restore points are read, so that they include all that this mark knows to be written.
         let Some(state) = cycle::decided(broker).await else { return Ok(false) };
         self.mark = state.backup_mark().cloned();
         let is_last = |it: &Arc<Catalog>| {
@@ -188,14 +189,15 @@ impl Driver<'_> {
     async fn append(
         &self,
         before: &Catalog,
-        point: (Summary, Changes),
+        restore_point: (Summary, Changes),
         wants_full: bool,
     ) -> Result<Catalog, Error> {
-        let store = self.store_for(&point.1);
-        ownership::append(self.broker, (&store, &self.mark), before, point, wants_full).await
+        let store = self.store_for(&restore_point.1);
+        ownership::append(self.broker, (&store, &self.mark), before, restore_point, wants_full)
+            .await
     }
 
-    /// Uploads count only with their point, so that is not given up soon.
+    /// Uploads count only with their restore point, so that is not given up soon.
     fn store_for(&self, changes: &Changes) -> Store {
         let store = self.bucket.store();
         if changes.topics.is_empty() {
@@ -219,7 +221,7 @@ impl Driver<'_> {
         self.append(catalog, (summary, changes), true).await
     }
 
-    /// After damage, the point relies neither on earlier points nor on the metadata that they have.
+    /// After damage, the restore point relies neither on earlier restore points nor on the metadata that they have.
     async fn cycle(
         &mut self,
         catalog: &Catalog,
@@ -239,7 +241,7 @@ impl Driver<'_> {
         }
         summary.behind_partitions = cycle.behind.len() as u32;
         summary.behind_bytes = cycle.behind.iter().map(|it| it.bytes).sum();
-        // A restore reads its point until it ends.
+        // A restore reads its restore point until it ends.
         let oldest =
             self.oldest.take().filter(|it| now.restore().is_none() && *it <= catalog.number());
         summary.oldest = summary.oldest.max(oldest.unwrap_or(0));
@@ -326,7 +328,7 @@ impl Driver<'_> {
         self.append(catalog, (summary, changes), true).await
     }
 
-    /// Begins a garbage collection if `next` names a new oldest point, or else finds one if that is due.
+    /// Begins a garbage collection if `next` names a new oldest restore point, or else finds one if that is due.
     async fn collect_garbage(&mut self, before: &Catalog, next: &Arc<Catalog>) {
         let (shard, store, history) = (
             self.broker.shard(),

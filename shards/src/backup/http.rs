@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! GET  /backup/status
-//! GET  /backup/points    at_ms=TIME, limit=N: the last points up to a time
+//! GET  /backup/points    at_ms=TIME, limit=N: the last restore points up to a time
 //! GET  /backup/restore   id=ID, topic=NAME: how far a restore is, and whether that topic exists
 //! POST /backup/restore   at_ms=TIME or point=N; topic=NAME, as=NAME; and with true or false: with_offsets, download,
 //!                        accept_loss, take_over, lower_security, cancel, dry_run
@@ -29,15 +29,15 @@ use crate::shard::{Broker, META_SHARD};
 
 const NO_BUCKET: &str =
     "this node has no object store: set object_store.backend and a bucket, or object_store.path\n";
-const POINTS_SHOWN: u64 = 20;
-const POINTS_SHOWN_MAX: u64 = 200;
+const RESTORE_POINTS_SHOWN: u64 = 20;
+const RESTORE_POINTS_SHOWN_MAX: u64 = 200;
 
 /// A status and its text.
 type Mistake = (u16, String);
 
 pub(super) const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
     GET "/backup/status" Read => with_bucket(&broker, request, async |broker, bucket, _| Ok(status(broker, bucket))).await;
-    GET "/backup/points" Read => with_bucket(&broker, request, async |_, bucket, it| points(bucket, it).await).await;
+    GET "/backup/points" Read => with_bucket(&broker, request, async |_, bucket, it| restore_points(bucket, it).await).await;
     GET "/backup/restore" Read => with_bucket(&broker, request, progress).await;
     POST "/backup/restore" Change => with_bucket(&broker, request, begin).await;
     POST "/backup/reclaim" Change => with_bucket(&broker, request, take_back).await;
@@ -77,27 +77,28 @@ async fn with_bucket<T: Serialize + Send + 'static>(
 
 fn status(broker: &Broker, bucket: &Bucket) -> BackupStatus {
     let (catalog, image) = (bucket.view().catalog.unwrap_or_default(), broker.image());
-    let (summary, has_points) = (&catalog.summary, catalog.number() > 0);
+    let (summary, has_restore_points) = (&catalog.summary, catalog.number() > 0);
     let deleted = catalog.deleted.iter().rev();
     let deleted = deleted.map(|it| DeletedTopic {
         name: it.name.clone(),
         point: it.point,
         time_ms: it.time_ms,
     });
-    let consistent = ConsistentPoint { number: summary.consistent, time_ms: summary.consistent_ms };
+    let consistent =
+        ConsistentRestorePoint { number: summary.consistent, time_ms: summary.consistent_ms };
     BackupStatus {
         url: bucket.store().url(),
         cluster_id: image.cluster_id(),
-        owner: has_points.then(|| summary.cluster.clone()),
+        owner: has_restore_points.then(|| summary.cluster.clone()),
         is_owner: Some(bucket.view().ownership == Ownership::Own),
         problem: bucket.problem(broker),
         serves_clients: !bucket.keeps_clients_out(broker),
         now_ms: broker.shard().wall_ms(),
         interval_ms: bucket.options.interval.as_millis() as u64,
         history_ms: broker.metadata().config().backup_history.as_millis() as u64,
-        newest: has_points.then(|| point(summary)),
+        newest: has_restore_points.then(|| restore_point(summary)),
         consistent: (summary.consistent > 0).then_some(consistent),
-        oldest: has_points.then_some(summary.oldest.max(1)),
+        oldest: has_restore_points.then_some(summary.oldest.max(1)),
         topics: catalog.topics.values().filter(|it| !metadata::is_internal(&it.name)).count(),
         bytes: catalog.topics.values().map(|topic| topic.bytes()).sum(),
         deleted_topics: deleted.collect(),
@@ -108,8 +109,8 @@ fn status(broker: &Broker, bucket: &Bucket) -> BackupStatus {
     }
 }
 
-fn point(summary: &Summary) -> Point {
-    Point {
+fn restore_point(summary: &Summary) -> RestorePoint {
+    RestorePoint {
         number: summary.number,
         time_ms: summary.time_ms,
         cluster_id: summary.cluster.clone(),
@@ -120,12 +121,15 @@ fn point(summary: &Summary) -> Point {
     }
 }
 
-async fn points(bucket: &Bucket, parameters: Vec<(String, String)>) -> Result<Points, Mistake> {
-    let (mut at_ms, mut limit) = (None, POINTS_SHOWN);
+async fn restore_points(
+    bucket: &Bucket,
+    parameters: Vec<(String, String)>,
+) -> Result<RestorePoints, Mistake> {
+    let (mut at_ms, mut limit) = (None, RESTORE_POINTS_SHOWN);
     for (name, value) in parameters {
         match name.as_str() {
             "at_ms" => at_ms = Some(parse(&name, &value)?),
-            "limit" => limit = parse::<u64>(&name, &value)?.clamp(1, POINTS_SHOWN_MAX),
+            "limit" => limit = parse::<u64>(&name, &value)?.clamp(1, RESTORE_POINTS_SHOWN_MAX),
             _ => return Err(unknown(&name, "at_ms and limit")),
         }
     }
@@ -144,7 +148,10 @@ async fn points(bucket: &Bucket, parameters: Vec<(String, String)>) -> Result<Po
         .map_err(failed)?;
     let first =
         history::summaries(store, oldest..=oldest.min(newest.number())).await.map_err(failed)?;
-    Ok(Points { oldest: first.first().map(point), points: shown.iter().map(point).collect() })
+    Ok(RestorePoints {
+        oldest: first.first().map(restore_point),
+        points: shown.iter().map(restore_point).collect(),
+    })
 }
 
 async fn begin(
@@ -158,7 +165,7 @@ async fn begin(
     Ok(RestorePlan {
         id: restore.id.to_string(),
         topic: restore.topic.map(|topic| topic.name),
-        point: point(&chosen),
+        point: restore_point(&chosen),
         topics,
         users,
         acls,

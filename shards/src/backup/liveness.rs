@@ -1,7 +1,7 @@
 //! How the owner of a prefix shows that it is running, and how another cluster waits to see that. On shard 0.
 //!
-//! A point is a sign of life, but it waits for uploads and for its interval. So the controller writes a heartbeat whenever
-//! no point has appeared for a while. Both sides measure durations only, so their clocks need not agree.
+//! A restore point is a sign of life, but it waits for uploads and for its interval. So the controller writes a heartbeat whenever
+//! no restore point has appeared for a while. Both sides measure durations only, so their clocks need not agree.
 
 use std::time::Duration;
 

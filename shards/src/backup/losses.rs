@@ -37,12 +37,12 @@ pub(super) type Restored = (Arc<Topic>, TopicConfig);
 #[derive(Default)]
 struct Expiry {
     offsets: i64,
-    /// With this retention, the old cluster would have deleted some of them long before the point.
+    /// With this retention, the old cluster would have deleted some of them long before the restore point.
     is_overdue: bool,
 }
 
-fn promise_ms(point: &Summary) -> i64 {
-    PROMISE_MIN_MS.max(2 * i64::from(point.interval_ms))
+fn promise_ms(restore_point: &Summary) -> i64 {
+    PROMISE_MIN_MS.max(2 * i64::from(restore_point.interval_ms))
 }
 
 impl Forecast {
@@ -50,7 +50,7 @@ impl Forecast {
         if is_loss { &mut self.losses } else { &mut self.warnings }.push(text);
     }
 
-    /// `last` is the last readable point up to the requested time, and `newest` the number of the newest one.
+    /// `last` is the last readable restore point up to the requested time, and `newest` the number of the newest one.
     pub(super) fn note_time(&mut self, last: &Summary, at_ms: Option<i64>, newest: u64) {
         let (number, time) = (last.number, time::format(last.time_ms));
         match at_ms {
@@ -68,7 +68,7 @@ impl Forecast {
         }
     }
 
-    /// A cluster that reclaims its prefix names its own last consistent point in the claim. Later ones are not its own.
+    /// A cluster that reclaims its prefix names its own last consistent restore point in the claim. Later ones are not its own.
     pub(super) async fn note_writer(
         &mut self,
         store: &Store,
@@ -92,7 +92,7 @@ impl Forecast {
         Ok(())
     }
 
-    /// `later` is inconsistent, and is the last point that would have met the request.
+    /// `later` is inconsistent, and is the last restore point that would have met the request.
     pub(super) fn note_later(&mut self, chosen: &Catalog, later: &Catalog, topic: Option<TopicId>) {
         let meant =
             later.partitions().filter(|((id, _), _)| topic.is_none_or(|topic| topic == *id));
@@ -120,7 +120,7 @@ impl Forecast {
         }
     }
 
-    fn note_unreadable_points(&mut self, source: &Source, restore: &Restore) {
+    fn note_unreadable_restore_points(&mut self, source: &Source, restore: &Restore) {
         let catalog = &source.catalog;
         for (number, error) in &source.unreadable {
             self.losses.push(format!(
@@ -148,7 +148,7 @@ impl Forecast {
         topics: &[Restored],
     ) -> Result<(), Error> {
         let (catalog, now_ms) = (&source.catalog, store.shard().wall_ms());
-        self.note_unreadable_points(source, restore);
+        self.note_unreadable_restore_points(source, restore);
         let configs: BTreeMap<TopicId, &TopicConfig> =
             topics.iter().map(|(it, config)| (it.id, config)).collect();
         let is_needed = |id: &TopicId| {
@@ -263,7 +263,7 @@ fn hole(
     format!("offsets {} to {last} of {name}-{} are lost ({error}){effect}", offsets.start, key.1)
 }
 
-/// The last point whose summary can be read.
+/// The last restore point whose summary can be read.
 pub(super) async fn last_readable(
     store: &Store,
     newest: &Catalog,

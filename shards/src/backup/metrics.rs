@@ -53,11 +53,11 @@ pub(super) fn add(broker: &Broker, samples: &mut Samples) {
         paused,
     );
     if broker.shard().id() == META_SHARD {
-        add_points(broker, samples);
+        add_restore_points(broker, samples);
     }
 }
 
-fn add_points(broker: &Broker, samples: &mut Samples) {
+fn add_restore_points(broker: &Broker, samples: &mut Samples) {
     let bucket = broker.bucket();
     let summary =
         bucket.and_then(|it| it.reader.catalog()).map(|it| it.summary.clone()).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Backup and restore as work of the whole cluster. The leader of `__meta` drives both, on shard 0.
 //!
-//! `driver` writes a point for each `cycle`, and a `last_point` for a stop. `order` turns an operator's wish into a restore, and `restore` leads it to
+//! `driver` writes a restore point for each `cycle`, and a `last_restore_point` for a stop. `order` turns an operator's wish into a restore, and `restore` leads it to
 //! its end; `losses` says what it will lack. `reclaim` takes a prefix back. What each shard does for them is in `bucket`.
 
 mod bucket;
@@ -8,7 +8,7 @@ mod cycle;
 pub mod documents;
 mod driver;
 mod http;
-pub(crate) mod last_point;
+pub(crate) mod last_restore_point;
 mod liveness;
 mod losses;
 mod metrics;
@@ -27,7 +27,7 @@ use crate::shard::samples::Samples;
 use crate::shard::{Broker, META_SHARD};
 pub use http::overview;
 
-/// Why a restore cannot be planned yet. That ends by itself, with the points or with an error.
+/// Why a restore cannot be planned yet. That ends by itself, with the restore points or with an error.
 pub const STILL_LISTING: &str =
     "this node still lists the restore points, which can take minutes in a versioned bucket";
 
@@ -99,7 +99,7 @@ fn start(broker: &Broker) {
     }
 }
 
-/// Reads the points when no cycle has made this node do so.
+/// Reads the restore points when no cycle has made this node do so.
 async fn watch(broker: Broker) {
     let Some(bucket) = broker.bucket() else { return };
     let pause = || {

@@ -1,4 +1,4 @@
-//! Turns an operator's wish into a restore: chooses the point, checks that nothing speaks against it, and begins it.
+//! Turns an operator's wish into a restore: chooses the restore point, checks that nothing speaks against it, and begins it.
 //! On shard 0 of any node. A refusal says what to change.
 
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub(crate) struct Plan {
     pub acls: usize,
     /// It was under way before this wish.
     pub was_running: bool,
-    /// The last point of a deleted topic that has had the name of the restored one before it.
+    /// The last restore point of a deleted topic that has had the name of the restored one before it.
     pub earlier_point: Option<u64>,
     pub forecast: Forecast,
 }
@@ -100,7 +100,7 @@ pub(super) async fn await_metadata(broker: &Broker) -> Result<(), Refusal> {
 }
 
 /// The first listing can take longer than a request may.
-async fn read_points(
+async fn read_restore_points(
     broker: &Broker,
     bucket: &Bucket,
 ) -> Result<(Arc<Catalog>, Ownership), Refusal> {
@@ -119,7 +119,7 @@ pub(crate) async fn carry_out(
     if let Some(running) = broker.image().restore() {
         return steer(broker, bucket, wish, running).await;
     }
-    let (newest, ownership) = read_points(broker, bucket).await?;
+    let (newest, ownership) = read_restore_points(broker, bucket).await?;
     check_cluster(broker, bucket, wish, (&newest, ownership))?;
     let mut forecast = Forecast::default();
     let (source, old) = choose(bucket, wish, &newest, &mut forecast).await?;
@@ -298,7 +298,7 @@ fn check_name(broker: &Broker, name: &str) -> Result<(), Refusal> {
     }
 }
 
-/// The point, and in it the one topic that is wished.
+/// The restore point, and in it the one topic that is wished.
 async fn choose(
     bucket: &Bucket,
     wish: &Wish,
@@ -361,7 +361,7 @@ fn id_of(catalog: &Catalog, name: &str) -> Option<metadata::TopicId> {
     catalog.topics.iter().find(|(_, topic)| topic.name == name).map(|(id, _)| *id)
 }
 
-/// The last point up to the wished time, consistent or not. For a deleted topic, the last one that has it.
+/// The last restore point up to the wished time, consistent or not. For a deleted topic, the last one that has it.
 async fn last_wished(
     bucket: &Bucket,
     wish: &Wish,
@@ -381,7 +381,7 @@ async fn last_wished(
         ));
     };
     let (mut catalog, _) = history::load_despite_damage(store, last.number).await?;
-    // The summary was readable, even if the rest of the point is not.
+    // The summary was readable, even if the rest of the restore point is not.
     catalog.summary = last.clone();
     let is_deleted = |name: &&String| id_of(&catalog, name).is_none();
     let deleted = wish.topic.as_ref().filter(is_deleted).and_then(|name| {

@@ -1,7 +1,7 @@
 //! Makes this cluster the owner of its prefix again, at an operator's request. On shard 0 of any node.
 //!
 //! It writes a claim with the cluster's own last catalog, which fences the other writer. Nothing is deleted: that
-//! writer's points stay in the history, and it can reclaim the prefix in turn.
+//! writer's restore points stay in the history, and it can reclaim the prefix in turn.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ pub(crate) async fn carry_out(
     }
     let from_point = own.as_ref().map(Catalog::number);
     let (own, mut before) = (own.unwrap_or_default(), Catalog::clone(&newest));
-    // Until the next consistent point, a restore must not choose one of the other writer.
+    // Until the next consistent restore point, a restore must not choose one of the other writer.
     (before.summary.consistent, before.summary.consistent_ms) =
         (own.summary.consistent, own.summary.consistent_ms);
     let mut changes = own.as_changes();

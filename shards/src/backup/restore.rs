@@ -35,20 +35,22 @@ const FAILED_PAUSE: Duration = Duration::from_secs(2);
 const PARTITIONS_AT_ONCE: usize = 2000;
 const ITEMS_AT_ONCE: usize = 100;
 
-/// A point with its metadata.
+/// A restore point with its metadata.
 pub(crate) struct Source {
     pub catalog: Catalog,
     pub state: State,
     pub image: Arc<Image>,
-    /// The points of its chain whose changes it lacks.
+    /// The restore points of its chain whose changes it lacks.
     pub unreadable: Vec<history::Unreadable>,
 }
 
 impl Source {
-    pub(crate) async fn load(store: &Store, point: u64) -> Result<Source, Error> {
-        let (catalog, unreadable) = history::load_despite_damage(store, point).await?;
+    pub(crate) async fn load(store: &Store, restore_point: u64) -> Result<Source, Error> {
+        let (catalog, unreadable) = history::load_despite_damage(store, restore_point).await?;
         let empty = || {
-            Error::Refused(format!("point {point} has nothing: the backup has only begun with it"))
+            Error::Refused(format!(
+                "point {restore_point} has nothing: the backup has only begun with it"
+            ))
         };
         let MetadataHead(state) =
             store.head(&catalog.metadata.ok_or_else(empty)?, MetadataHead::decode).await?;

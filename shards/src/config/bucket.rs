@@ -11,9 +11,9 @@ use super::{BrokerView, ConfigError, Options, TopicConfig};
 #[derive(Clone, Debug)]
 pub struct BucketOptions {
     pub objects: Arc<dyn rt::Objects>,
-    /// Between two points.
+    /// Between two restore points.
     pub interval: Duration,
-    /// For how long points and deleted data are kept, if the operator has set it. `BrokerConfig` has the cluster's value.
+    /// For how long restore points and deleted data are kept, if the operator has set it. `BrokerConfig` has the cluster's value.
     pub history: Option<Duration>,
     /// For the remote reads of all shards together. None: 64 MiB for each.
     pub cache_bytes: Option<u64>,

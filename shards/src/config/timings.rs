@@ -33,7 +33,7 @@ pub struct Timings {
     pub chunk_bytes: u64,
     /// How long a request waits for the markers of its producer's previous transaction.
     pub markers_wait: Duration,
-    /// A point of the backup does not wait for a commit whose markers take longer than this.
+    /// A restore point of the backup does not wait for a commit whose markers take longer than this.
     pub snapshot_markers_wait: Duration,
 }
 

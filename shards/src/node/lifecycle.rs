@@ -302,7 +302,7 @@ async fn stop_parts(broker: Broker, limit: Duration) {
     drain(broker.shard(), broker.groups(), broker.partition_table(), broker.cluster()).await;
     broker.shutdown().begin();
     // The flush comes second, because it only saves time at the next start.
-    crate::backup::last_point::await_point(&broker, started + limit * 3 / 4).await;
+    crate::backup::last_restore_point::await_restore_point(&broker, started + limit * 3 / 4).await;
     let limit = limit.saturating_sub(broker.shard().now().saturating_since(started));
     let flush = broker.partition_table().storage().flush_all();
     match broker.shard().timeout(limit, flush).await {

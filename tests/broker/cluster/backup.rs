@@ -25,7 +25,7 @@ fn status(broker: &Broker) -> Value {
     serde_json::from_str(&http::get(broker.port(), "/backup/status").body).unwrap_or_default()
 }
 
-/// A new node that has restored the last consistent point.
+/// A new node that has restored the last consistent restore point.
 fn restored(bucket: &Path, interval: &str) -> Broker {
     let path = bucket.to_str().unwrap();
     let broker =
@@ -39,7 +39,7 @@ fn restored(bucket: &Path, interval: &str) -> Broker {
 fn a_restore_has_all_records_of_a_cluster_that_has_stopped() {
     let mut cluster = Cluster::new();
     let bucket = cluster.directory().join("bucket");
-    // No regular point can have the records.
+    // No regular restore point can have the records.
     let flags =
         ["--object-store-path", bucket.to_str().unwrap(), "--object-store-interval-ms", "10m"];
     for node in 1..=3 {

@@ -1,4 +1,4 @@
-//! `chronik-server backup`: the state of the backup and its points, restores (`restore.rs`) and checks (`verify.rs`).
+//! `chronik-server backup`: the state of the backup and its restore points, restores (`restore.rs`) and checks (`verify.rs`).
 //!
 //! All but `verify` ask a node over HTTP, so they need no credentials for the bucket. Column names are an interface.
 
@@ -12,7 +12,7 @@ use clap::{value_parser, Arg, ArgMatches, Command};
 use net::text::counted;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use shards::backup::documents::{BackupStatus, DeletedTopic, Points};
+use shards::backup::documents::{BackupStatus, DeletedTopic, RestorePoints};
 use shards::http::documents::Verbatim;
 
 use super::client::connect::with_bootstrap;
@@ -49,7 +49,7 @@ pub(crate) fn command() -> Command {
 pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("status", matches)) => status(matches),
-        Some(("points", matches)) => points(matches),
+        Some(("points", matches)) => restore_points(matches),
         Some(("restore", matches)) => restore::run(matches),
         Some(("reclaim", matches)) => reclaim::run(matches),
         Some(("verify", matches)) => verify::run(matches),
@@ -122,17 +122,17 @@ fn describe_deleted(topics: &[DeletedTopic]) -> String {
     }
 }
 
-fn points(matches: &ArgMatches) -> Result<(), Failure> {
+fn restore_points(matches: &ArgMatches) -> Result<(), Failure> {
     let at =
         matches.get_one::<i64>("at").map(|at_ms| format!("&at_ms={at_ms}")).unwrap_or_default();
     let limit = matches.get_one::<u64>("limit").expect("it has a default");
     let points =
-        document::<Points>(http::ask("GET", format!("/backup/points?limit={limit}{at}"))?)?;
-    Format::of(matches).show(&describe_points(&points), &json!(points));
+        document::<RestorePoints>(http::ask("GET", format!("/backup/points?limit={limit}{at}"))?)?;
+    Format::of(matches).show(&describe_restore_points(&points), &json!(points));
     Ok(())
 }
 
-fn describe_points(Points { points, oldest, .. }: &Points) -> String {
+fn describe_restore_points(RestorePoints { points, oldest, .. }: &RestorePoints) -> String {
     let mut table = Table::new(&["POINT", "TIME", "CONSISTENT", "WHY-NOT"]);
     for it in points {
         let consistent = if it.consistent { "yes" } else { "no" }.to_owned();

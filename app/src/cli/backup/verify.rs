@@ -57,7 +57,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-/// What the check has found in the history, and in one point of it.
+/// What the check has found in the history, and in one restore point of it.
 struct Report {
     history: History,
     point: u64,
@@ -155,7 +155,7 @@ fn places(catalog: &Catalog, damage: Vec<Damage>) -> Vec<Place> {
 }
 
 impl Report {
-    /// Without the history, which is shown while the point is checked.
+    /// Without the history, which is shown while the restore point is checked.
     fn text(&self) -> String {
         let verdict = match self.verified_bytes {
             _ if !self.damage.is_empty() => "is damaged".to_owned(),

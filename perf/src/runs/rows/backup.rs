@@ -1,4 +1,4 @@
-//! The backup: how old its last consistent point gets, what it costs, and how long a restore takes.
+//! The backup: how old its last consistent restore point gets, what it costs, and how long a restore takes.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -70,7 +70,7 @@ const UPLOADED: &str = "chronik_bucket_uploaded_bytes_total";
 const SAMPLE_MS: i64 = 100;
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// A minute of steady load. Then each node is killed once, so the one that writes the points is among them.
+/// A minute of steady load. Then each node is killed once, so the one that writes the restore points is among them.
 pub(crate) fn age(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let bucket = Directory::new(turn.tools)?;
     let mut cluster = Cluster::settled(turn, &bucket.access(turn.tools).flags())?;
@@ -126,7 +126,8 @@ fn steady(cluster: &Cluster, bucket: &Directory, load: &Options) -> Result<Figur
     let (before, begin) = (counters()?, Instant::now());
     let report = load::run(&Options { duration: Duration::from_secs(60), ..load.clone() })?;
     let (after, seconds) = (counters()?, begin.elapsed().as_secs_f64());
-    let [puts, uploaded, paused, points, cpu] = std::array::from_fn(|at| after[at] - before[at]);
+    let [puts, uploaded, paused, restore_points, cpu] =
+        std::array::from_fn(|at| after[at] - before[at]);
     let flow = report.produced.expect("the load has a producer");
     Ok(Figures::from([
         ("partitions".to_owned(), load.rate),
@@ -134,12 +135,12 @@ fn steady(cluster: &Cluster, bucket: &Directory, load: &Options) -> Result<Figur
         ("cores".to_owned(), cpu / seconds),
         ("puts_per_s".to_owned(), puts / seconds),
         ("uploaded_ratio".to_owned(), uploaded / (flow.records_total as f64 * 1_024.0)),
-        ("pause_ms".to_owned(), paused * 1e3 / points.max(1.0)),
+        ("pause_ms".to_owned(), paused * 1e3 / restore_points.max(1.0)),
     ]))
 }
 
 /// For each node: when it was killed, when it was started, and when it was back. Both spans end with a consistent
-/// point, so they contain the highest age.
+/// restore point, so they contain the highest age.
 fn kill_each(cluster: &mut Cluster, load: &Options) -> Result<Vec<[i64; 3]>, PerfError> {
     let mut kills = Vec::new();
     for node in 1..=NODES as i32 {
@@ -170,21 +171,21 @@ fn kill(
     other: &str,
     load: &Options,
 ) -> Result<[i64; 3], PerfError> {
-    // Shortly before the next point is due, when the last one is oldest.
+    // Shortly before the next restore point is due, when the last one is oldest.
     thread::sleep(Duration::from_secs(4));
     let killed_ms = now_ms();
     cluster.end(node, Signal::KILL)?;
-    wait_for_point(other)?;
+    wait_for_restore_point(other)?;
     let started_ms = now_ms();
     cluster.begin_again(node)?;
     for topic in load.topic_names() {
         cluster.wait_until_whole(&topic, load.partitions)?;
     }
-    wait_for_point(other)?;
+    wait_for_restore_point(other)?;
     Ok([killed_ms, started_ms, now_ms()])
 }
 
-/// The age of the last consistent point that any node knows, for every tenth of a second. A slow response makes it older.
+/// The age of the last consistent restore point that any node knows, for every tenth of a second. A slow response makes it older.
 fn watch_age(nodes: &[String], stop: &AtomicBool) -> Vec<(i64, i64)> {
     let newest = || nodes.iter().filter_map(|node| consistent_ms(node)).max().unwrap_or(0);
     let (mut ages, mut at_ms, mut point_ms) = (Vec::new(), now_ms(), newest());
@@ -207,7 +208,7 @@ fn consistent_ms(broker: &str) -> Option<i64> {
 }
 
 /// Waits until the bucket has everything that was acknowledged so far.
-fn wait_for_point(broker: &str) -> Result<(), PerfError> {
+fn wait_for_restore_point(broker: &str) -> Result<(), PerfError> {
     let since_ms = now_ms();
     wait_until("a consistent point", || Ok(consistent_ms(broker).is_some_and(|ms| ms > since_ms)))
 }
@@ -268,7 +269,7 @@ pub(crate) fn uploads(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
             "--topic {topic} --rate {rate} --linger-ms 5 --warm-up 0 --duration {duration}"
         );
         let report = turn.loadgen(&address, &flags.split(' ').collect::<Vec<_>>())?;
-        wait_for_point(&address)?;
+        wait_for_restore_point(&address)?;
         let uploaded = metrics::sum(&address, UPLOADED)? - before;
         let ratio = uploaded / (produced(&report, "records_total")? * 1_024.0);
         figures.insert(format!("{topic}_ratio"), ratio);
@@ -311,7 +312,7 @@ fn restore_from(turn: &mut Turn<'_>, access: &Access) -> Result<(i64, f64, Durat
     );
     turn.loadgen(&old.address(), &flags.split(' ').collect::<Vec<_>>())?;
     let records = stored(&old)?;
-    wait_for_point(&old.address())?;
+    wait_for_restore_point(&old.address())?;
     drop(old);
     rustix::fs::sync();
     let begin = Instant::now();

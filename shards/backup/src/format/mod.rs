@@ -4,7 +4,7 @@
 //! the head has those of the body. So a [`Reference`] vouches for a whole object, and any part can be read alone.
 
 mod heads;
-mod point;
+mod restore_point;
 
 use std::ops::Range;
 
@@ -12,12 +12,12 @@ use bytes::{BufMut, Bytes};
 use wal::{FieldError, Fields};
 
 pub use heads::{Block, Entry, Manifest, MetadataHead, PackHead, Run, SegmentHead};
-pub(crate) use point::SUMMARY_MAX_BYTES;
-pub use point::{Changes, Deleted, PartitionState, Quality, Span, Summary, TopicChanges};
+pub(crate) use restore_point::SUMMARY_MAX_BYTES;
+pub use restore_point::{Changes, Deleted, PartitionState, Quality, Span, Summary, TopicChanges};
 
 pub const HEADER_BYTES: usize = 16;
 const VERSION: u16 = 1;
-/// Of a point in which a partition has damaged or validated offsets. Older releases must not take it for a corrupt one.
+/// Of a restore point in which a partition has damaged or validated offsets. Older releases must not take it for a corrupt one.
 const VERSION_OF_LEVEL_13: u16 = 2;
 
 /// Why bytes are not the object that they should be.
@@ -41,7 +41,7 @@ pub enum Kind {
     Pack,
     Manifest,
     Metadata,
-    Point,
+    RestorePoint,
 }
 
 impl Kind {
@@ -84,16 +84,16 @@ impl Kind {
         }
         match version {
             VERSION => Ok((head, crc)),
-            VERSION_OF_LEVEL_13 if self == Kind::Point => Ok((head, crc)),
+            VERSION_OF_LEVEL_13 if self == Kind::RestorePoint => Ok((head, crc)),
             other => Err(FormatError::Version(other)),
         }
     }
 }
 
-/// Names an object other than a point, and says what it must contain.
+/// Names an object other than a restore point, and says what it must contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
-    /// The newest point at the time of its upload. Only the next point can introduce the object.
+    /// The newest restore point at the time of its upload. Only the next restore point can introduce the object.
     pub born: u64,
     pub id: [u8; 16],
     pub kind: Kind,

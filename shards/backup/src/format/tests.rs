@@ -53,12 +53,12 @@ const METADATA: &[&str] = &[
 ];
 
 #[rustfmt::skip]
-const POINT: &[&str] = &[
+const RESTORE_POINT: &[&str] = &[
     "434b5054010000006a0000006ebddcc3", // magic, version, flags, head length, checksum
     "09000000000000001100000000000000", // number, term
-    "0800000000000000070000000000000005000000000000000200000000000000", // last full point, last consistent one, last claim, oldest point
-    "120000000000000013000000000000001400000000000000", // bytes behind, time, time of the last consistent point
-    "150000001600000017000000", // interval, partitions behind, checksum of the point before
+    "0800000000000000070000000000000005000000000000000200000000000000", // last full restore point, last consistent one, last claim, oldest restore point
+    "120000000000000013000000000000001400000000000000", // bytes behind, time, time of the last consistent restore point
+    "150000001600000017000000", // interval, partitions behind, checksum of the restore point before
     "4c01000045d04528", // body: length, checksum
     "0002000000696403000000776879", // quality, cluster id, reason
     "01", // there are metadata
@@ -73,15 +73,15 @@ const POINT: &[&str] = &[
     "00000000", // partition
     "01000000000000000500000000000000090000000000000006000000", // start, end of the remote segments, end, last leader epoch
     "61000000000000006200000000000000", // bytes in remote segments and in packs
-    "03000000000000000400000000000000", // first point whose packs count, point of the last remote rewrite
+    "03000000000000000400000000000000", // first restore point whose packs count, restore point of the last remote rewrite
     "01", // there is a manifest
     "050000000000000005050505050505050505050505050505", // manifest: born, id
     "410000004200000043000000", // head length, body length, checksum
     "02000000", // partition
     "070000000000000007000000000000000700000000000000ffffffff", // it is empty
-    "000000000000000000000000000000000000000000000000000000000000000000", // no bytes, points or manifest
+    "000000000000000000000000000000000000000000000000000000000000000000", // no bytes, restore points or manifest
     "010000000b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b", // one removed topic
-    "0100000004000000676f6e6504000000000000007100000000000000", // one deleted topic: name, point, time
+    "0100000004000000676f6e6504000000000000007100000000000000", // one deleted topic: name, restore point, time
     "010000000500000000000000", // one adoption
 ];
 
@@ -178,7 +178,7 @@ fn changes() -> Changes {
     }
 }
 
-fn point(summary: &Summary, changes: &Changes) -> Vec<u8> {
+fn restore_point(summary: &Summary, changes: &Changes) -> Vec<u8> {
     summary.encode(changes).0.concat()
 }
 
@@ -212,14 +212,14 @@ fn heads_are_pinned_and_read_back() {
 }
 
 #[test]
-fn a_point_is_pinned_and_read_back() {
-    let ((chunks, crc), golden) = (summary().encode(&changes()), unhex(POINT));
+fn a_restore_point_is_pinned_and_read_back() {
+    let ((chunks, crc), golden) = (summary().encode(&changes()), unhex(RESTORE_POINT));
     assert_eq!(chunks.concat(), golden);
     assert_eq!(Summary::decode_whole(&golden), Ok((summary(), changes(), crc)));
     assert_eq!(Summary::decode(&chunks[0]), Ok((summary(), golden.len() as u64)));
     for (byte, quality) in [(1, Quality::Consistent), (2, Quality::Claim)] {
         let summary = Summary { quality, ..summary() };
-        let bytes = point(&summary, &Changes::default());
+        let bytes = restore_point(&summary, &Changes::default());
         assert_eq!(bytes[QUALITY_AT], byte);
         let (read, changes, _) = Summary::decode_whole(&bytes).unwrap();
         assert_eq!((read, changes), (summary, Changes::default()));
@@ -231,7 +231,7 @@ const QUALITY_AT: usize = HEADER_BYTES + 9 * 8 + 5 * 4;
 #[test]
 fn a_long_reason_is_cut_between_characters() {
     let reason = format!("a{}", "é".repeat(1000));
-    let bytes = point(&Summary { reason: reason.clone(), ..summary() }, &changes());
+    let bytes = restore_point(&Summary { reason: reason.clone(), ..summary() }, &changes());
     let (read, _) = Summary::decode(&bytes[..SUMMARY_MAX_BYTES as usize]).unwrap();
     assert_eq!(read.reason, reason[..599]);
 }
@@ -259,9 +259,9 @@ fn every_cut_and_every_flipped_bit_is_refused() {
         (Kind::Manifest, MANIFEST),
         (Kind::Metadata, METADATA),
     ];
-    for (kind, lines) in heads.into_iter().chain([(Kind::Point, POINT)]) {
+    for (kind, lines) in heads.into_iter().chain([(Kind::RestorePoint, RESTORE_POINT)]) {
         let error = |bytes: &[u8]| match kind {
-            Kind::Point => Summary::decode_whole(bytes).err(),
+            Kind::RestorePoint => Summary::decode_whole(bytes).err(),
             _ => kind.open(bytes).err(),
         };
         let good = unhex(lines);
@@ -303,14 +303,14 @@ fn another_kind_version_or_object_is_refused() {
 }
 
 #[test]
-fn only_a_point_with_damaged_offsets_has_version_2() {
+fn only_a_restore_point_with_damaged_offsets_has_version_2() {
     let mut changes = changes();
     let state = &mut changes.topics[0].partitions[1].1;
     state.damaged = Span::new(2, 4);
     let mut encoded = Vec::new();
     state.write(&mut encoded);
     assert!(encoded.ends_with(&unhex(&["02", "02000000000000000400000000000000"])));
-    let bytes = point(&summary(), &changes);
+    let bytes = restore_point(&summary(), &changes);
     assert_eq!(bytes[4..6], [2, 0]);
     assert_eq!(Summary::decode_whole(&bytes).map(|it| it.1), Ok(changes));
 }
@@ -335,15 +335,15 @@ fn contradictions_are_refused() {
         Summary { claim: 10, ..summary() },
         Summary { oldest: 10, ..summary() },
     ] {
-        assert!(contradicts(Summary::decode(&point(&summary, &changes()))), "{summary:?}");
+        assert!(contradicts(Summary::decode(&restore_point(&summary, &changes()))), "{summary:?}");
     }
     for (start, sealed, end) in [(-1, 0, 0), (2, 1, 3), (1, 3, 2)] {
         let mut changes = changes();
         changes.topics[0].partitions[0].1 =
             PartitionState { start, segments_end: sealed, end, ..Default::default() };
-        assert!(contradicts(Summary::decode_whole(&point(&summary(), &changes))));
+        assert!(contradicts(Summary::decode_whole(&restore_point(&summary(), &changes))));
     }
-    let mut bytes = unhex(POINT);
+    let mut bytes = unhex(RESTORE_POINT);
     bytes[QUALITY_AT] = 3;
     reseal(&mut bytes);
     assert!(contradicts(Summary::decode(&bytes)));

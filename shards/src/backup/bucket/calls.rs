@@ -18,7 +18,7 @@ use super::messages::{
 };
 use super::upload::{self, Behind, Report};
 use super::{hold, view, Bucket};
-use crate::backup::last_point::{self, LAST_POINT};
+use crate::backup::last_restore_point::{self, LAST_RESTORE_POINT};
 use crate::cluster::membership::decides;
 use crate::shard::rpc::{Rpc, RpcHandler};
 use crate::shard::{Broker, META_SHARD};
@@ -26,7 +26,7 @@ use crate::shard::{Broker, META_SHARD};
 pub(crate) const HANDLERS: &[RpcHandler] = crate::rpcs! { broker;
     STEP, Meta, (snapshot_id, step) => step_here(&broker, snapshot_id, step).await;
     FOLLOW, Meta, failure => follow_here(&broker, failure).await;
-    LAST_POINT, Meta, node => last_point::respond(&broker, node).await;
+    LAST_RESTORE_POINT, Meta, node => last_restore_point::respond(&broker, node).await;
     HOLD, Meta, (stage, stopping) => hold_here(&broker, stopping, stage).await;
     STANDINGS, Meta, snapshot_id => standings_here(&broker, snapshot_id).await;
     UPLOAD, Meta, request => Some(upload_here(&broker, started(&broker)?, request).await);

@@ -1,4 +1,4 @@
-//! A shard's part in a *cluster snapshot*: the consistent state of the cluster that the next point is to show.
+//! A shard's part in a *cluster snapshot*: the consistent state of the cluster that the next restore point is to show.
 //!
 //! All nodes take each [`Step`] before any takes the next. So committed offsets are noted while no transaction commits,
 //! and before the records to which they refer. Commits may resume before the ends of the other partitions are noted: a

@@ -2,7 +2,7 @@
 //!
 //! Each upload stores a span of offsets that includes all faults which it leaves unrepaired. A later leader, also one of a
 //! restored cluster, reads those offsets again. That gives it the faults, or proves that the objects are back. Until then
-//! it keeps the span, so no point is consistent. On the leader's shard.
+//! it keeps the span, so no restore point is consistent. On the leader's shard.
 
 use backup::format::{Manifest, PartitionState, Span};
 use backup::replay::Depth;
@@ -27,7 +27,7 @@ pub(super) struct Inherited {
 }
 
 impl Upload<'_> {
-    /// Sets the damaged offsets of a finished job. `stored` are those of the last point.
+    /// Sets the damaged offsets of a finished job. `stored` are those of the last restore point.
     pub(super) fn store_findings(&self, job: &mut Job, stored: Option<Span>) {
         if stored.is_none() && self.broker.image().format_level() < SAFE_DEFAULTS_LEVEL {
             return;

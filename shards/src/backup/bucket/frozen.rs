@@ -1,10 +1,10 @@
-//! Knows the partitions that cannot have changed since the last point of a node that has stopped. On every shard of every node.
+//! Knows the partitions that cannot have changed since the last restore point of a node that has stopped. On every shard of every node.
 //!
-//! Such a partition has no leader, but the backup has all its records, so later points are consistent without it.
+//! Such a partition has no leader, but the backup has all its records, so later restore points are consistent without it.
 //! It was held until the node had gone (`hold.rs`), and has no majority until the node returns. No transaction in it commits
-//! meanwhile, so none can be in a point only in part. A node that starts
+//! meanwhile, so none can be in a restore point only in part. A node that starts
 //! contacts the controller before it serves, so the cluster hears of it. Nothing is stored: after a restart of this node,
-//! those partitions make its points inconsistent.
+//! those partitions make its restore points inconsistent.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::shard::{Broker, META_SHARD};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// These nodes have their last point. Their partitions are held until they have gone, but at most until `until`.
+/// These nodes have their last restore point. Their partitions are held until they have gone, but at most until `until`.
 pub(super) fn watch(broker: &Broker, bucket: &Bucket, stopping: &[NodeId], until: Instant) {
     for node in stopping {
         bucket.stopped.borrow_mut().insert(*node, None);
@@ -28,7 +28,7 @@ pub(super) fn watch(broker: &Broker, bucket: &Bucket, stopping: &[NodeId], until
 async fn follow(broker: Broker, node: NodeId, until: Instant) {
     let Some(bucket) = broker.bucket() else { return };
     let (shard, nodes) = (broker.shard(), broker.nodes());
-    let point = match shard.id() {
+    let restore_point = match shard.id() {
         META_SHARD => Some(view::refresh(&broker, bucket, false).await),
         _ => None,
     };
@@ -37,7 +37,7 @@ async fn follow(broker: Broker, node: NodeId, until: Instant) {
     }
     // After that time, the partitions may have taken records again.
     if shard.now() < until {
-        let catalog = point.and_then(Result::ok).map(|(catalog, _)| catalog);
+        let catalog = restore_point.and_then(Result::ok).map(|(catalog, _)| catalog);
         bucket.stopped.borrow_mut().insert(node, catalog);
         while !nodes.is_heard_of(node) && broker.image().member(node).is_some() {
             shard.sleep(LOOK_INTERVAL).await;
@@ -58,13 +58,15 @@ impl Bucket {
     ) -> bool {
         let stopped = self.stopped.borrow();
         let gone = partition.replicas.iter().filter(|it| !broker.nodes().is_heard_of(it.node));
-        let points = Vec::from_iter(gone.filter_map(|it| stopped.get(&it.node)?.as_ref()));
-        let lacks_majority = partition.replicas.len() - points.len() < partition.needed_in_sync(0);
+        let restore_points = Vec::from_iter(gone.filter_map(|it| stopped.get(&it.node)?.as_ref()));
+        let lacks_majority =
+            partition.replicas.len() - restore_points.len() < partition.needed_in_sync(0);
         // Otherwise its voters may be others than its replicas.
         let is_settled = partition.moving.is_none() && image.ruler(partition.group).is_none();
         // The backup gives up records whose pack is lost, and only a leader uploads them again.
         let is_whole = |key| {
-            let last = points.iter().max_by_key(|it| it.number()).and_then(|it| it.partition(key));
+            let last =
+                restore_points.iter().max_by_key(|it| it.number()).and_then(|it| it.partition(key));
             last.zip(catalog.partition(key))
                 .is_some_and(|(then, now)| then.end == now.end && now.damaged.is_none())
         };

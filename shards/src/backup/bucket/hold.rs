@@ -25,15 +25,19 @@ pub(crate) enum Stage {
     /// The hold begins, and the metadata quorum will stay.
     Begins = 0,
     BeginsWithoutQuorum = 1,
-    /// A consistent point is written, but some node may not have held its partitions.
-    HasPoint = 2,
-    /// The point has all that the held partitions will acknowledge.
-    HasFinalPoint = 3,
+    /// A consistent restore point is written, but some node may not have held its partitions.
+    HasRestorePoint = 2,
+    /// The restore point has all that the held partitions will acknowledge.
+    HasFinalRestorePoint = 3,
 }
 
 impl Stage {
-    pub(super) const ALL: [Stage; 4] =
-        [Stage::Begins, Stage::BeginsWithoutQuorum, Stage::HasPoint, Stage::HasFinalPoint];
+    pub(super) const ALL: [Stage; 4] = [
+        Stage::Begins,
+        Stage::BeginsWithoutQuorum,
+        Stage::HasRestorePoint,
+        Stage::HasFinalRestorePoint,
+    ];
 }
 
 pub(super) struct Hold {
@@ -41,8 +45,8 @@ pub(super) struct Hold {
     /// Those of them that have not been seen to go.
     running: Vec<NodeId>,
     ends_quorum: bool,
-    /// A consistent point has had its snapshot taken during this hold.
-    has_point: bool,
+    /// A consistent restore point has had its snapshot taken during this hold.
+    has_restore_point: bool,
     until: Instant,
 }
 
@@ -53,8 +57,8 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, stopping: Vec<NodeId>
         return settle(broker).await;
     }
     if let Some(hold) = bucket.hold.borrow_mut().as_mut().filter(|it| it.stopping == stopping) {
-        hold.has_point = true;
-        if stage == Stage::HasFinalPoint && !hold.ends_quorum {
+        hold.has_restore_point = true;
+        if stage == Stage::HasFinalRestorePoint && !hold.ends_quorum {
             super::frozen::watch(broker, bucket, &stopping, hold.until);
         }
     }
@@ -73,7 +77,7 @@ fn begin(broker: &Broker, bucket: &Bucket, stopping: Vec<NodeId>, ends_quorum: b
         running: stopping.clone(),
         stopping,
         ends_quorum,
-        has_point: false,
+        has_restore_point: false,
         until: broker.shard().now() + HOLD_MAX,
     };
     if bucket.hold.replace(Some(hold)).is_none() {
@@ -133,10 +137,11 @@ impl Bucket {
         self.hold.borrow().as_ref().is_some_and(|hold| hold.stopping.contains(&node))
     }
 
-    /// Whether the last point is written, for the stop of this node or, with none, of any.
-    pub(crate) fn has_last_point(&self, node: Option<NodeId>) -> bool {
+    /// Whether the last restore point is written, for the stop of this node or, with none, of any.
+    pub(crate) fn has_last_restore_point(&self, node: Option<NodeId>) -> bool {
         let hold = self.hold.borrow();
-        hold.as_ref()
-            .is_some_and(|it| it.has_point && node.is_none_or(|id| it.stopping.contains(&id)))
+        hold.as_ref().is_some_and(|it| {
+            it.has_restore_point && node.is_none_or(|id| it.stopping.contains(&id))
+        })
     }
 }

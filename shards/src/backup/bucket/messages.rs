@@ -149,7 +149,8 @@ mod tests {
         assert!(STEP.request.read("0900000000000000 00").is_err());
         FOLLOW.request.assert_bytes(&Some("no".to_owned()), "01 02000000 6e6f");
         FOLLOW.request.assert_bytes(&None, "00");
-        HOLD.request.assert_bytes(&(Stage::HasPoint, vec![NodeId(3)]), "02 01000000 03000000");
+        HOLD.request
+            .assert_bytes(&(Stage::HasRestorePoint, vec![NodeId(3)]), "02 01000000 03000000");
         assert!(HOLD.request.read("04 00000000").is_err());
         let standing = Standing { term: wal::Term(3), is_noted: true, is_empty: false };
         let standings =

@@ -1,6 +1,6 @@
 //! What a shard does with the bucket: it notes and uploads its partitions, tiers them, and fills them in a restore.
 //!
-//! The leader of `__meta` tells all nodes when (`crate::backup`), by the calls in `calls.rs`. Each node reads the points
+//! The leader of `__meta` tells all nodes when (`crate::backup`), by the calls in `calls.rs`. Each node reads the restore points
 //! itself, and gives the catalog to its shards (`view.rs`).
 
 pub(crate) mod calls;
@@ -50,7 +50,7 @@ pub(crate) struct Bucket {
     /// For how long commits of transactions were held back in all.
     pub paused: Cell<Duration>,
     view: RefCell<view::View>,
-    /// The catalog before the reader's. Unlike the newest point, its point cannot be missing unnoticed.
+    /// The catalog before the reader's. Unlike the newest restore point, its restore point cannot be missing unnoticed.
     confirmed: RefCell<Option<Arc<Catalog>>>,
     /// On shard 0: held while the view gets another catalog.
     following: Semaphore,
@@ -58,7 +58,7 @@ pub(crate) struct Bucket {
     /// Partitions whose local retention waits for a remote segment.
     awaiting_segment_upload: RefCell<BTreeSet<GroupId>>,
     remote_rewrites: RefCell<BTreeMap<GroupId, remote_segments::RemoteRewrite>>,
-    /// The point at which the last remote rewrite of a partition has ended here, unless it was compacted since.
+    /// The restore point at which the last remote rewrite of a partition has ended here, unless it was compacted since.
     rewritten_at: RefCell<BTreeMap<GroupId, u64>>,
     /// The number of compaction passes that run, and the partitions that they may be on.
     compacting: RefCell<(usize, BTreeSet<GroupId>)>,
@@ -67,15 +67,15 @@ pub(crate) struct Bucket {
     object_bytes: Cell<u64>,
     /// The remote segments and manifests that are missing or corrupt, of the partitions that this shard leads.
     faults: RefCell<BTreeMap<GroupId, Vec<scrub::Fault>>>,
-    /// The findings that the points have of those partitions.
+    /// The findings that the restore points have of those partitions.
     inherited: RefCell<BTreeMap<GroupId, findings::Inherited>>,
-    /// On shard 0: the lost objects that no partition owns, until the next point does without them.
+    /// On shard 0: the lost objects that no partition owns, until the next restore point does without them.
     pub shared_faults: RefCell<Option<scrub::SharedFaults>>,
     hold: RefCell<Option<hold::Hold>>,
-    /// The nodes that have their last point, until they return. Shard 0 has that point once a node has gone.
+    /// The nodes that have their last restore point, until they return. Shard 0 has that restore point once a node has gone.
     stopped: RefCell<BTreeMap<metadata::NodeId, Option<std::sync::Arc<backup::Catalog>>>>,
     /// On shard 0.
-    pub last_point: super::last_point::Requests,
+    pub last_restore_point: super::last_restore_point::Requests,
     progress: RefCell<fill::Progress>,
     /// On the leader of `__meta`: a restore, and why it cannot be led on.
     setback: RefCell<Option<(u64, String)>>,
@@ -99,7 +99,7 @@ impl Bucket {
             shared_faults: RefCell::default(),
             hold: RefCell::default(),
             stopped: RefCell::default(),
-            last_point: Default::default(),
+            last_restore_point: Default::default(),
             upload_at: upload_rate::UploadAt::of(shard, options.interval),
             options,
             is_started: Cell::new(false),

@@ -1,6 +1,6 @@
-//! Decides whether the newest restore point of the prefix is this cluster's own, and writes points so that it can.
+//! Decides whether the newest restore point of the prefix is this cluster's own, and writes restore points so that it can.
 //!
-//! The cluster id does not suffice, because a copy of the data directories has it too. So each point is announced in the
+//! The cluster id does not suffice, because a copy of the data directories has it too. So each restore point is announced in the
 //! metadata before it is written ([`BackupMark`]). Below format level 6 only the id is compared. On shard 0.
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) type Mark = Option<Arc<BackupMark>>;
 
-/// Who has written the newest point. Only with `Own` is anything written or deleted, in the bucket or for tiered storage.
+/// Who has written the newest restore point. Only with `Own` is anything written or deleted, in the bucket or for tiered storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ownership {
     /// This cluster, or nobody has and a backup may begin.
@@ -30,9 +30,9 @@ pub(crate) enum Ownership {
     Foreign,
     /// A copy of this cluster, or a later state of it.
     Diverged,
-    /// The last points of this cluster are missing, perhaps all.
+    /// The last restore points of this cluster are missing, perhaps all.
     Incomplete,
-    /// There is no point, but there are objects, which the garbage collection of a new backup would delete.
+    /// There is no restore point, but there are objects, which the garbage collection of a new backup would delete.
     Orphaned,
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn mark(broker: &Broker) -> Mark {
     broker.controller().state().backup_mark().cloned()
 }
 
-/// The place of a catalog's point in the mark.
+/// The place of a catalog's restore point in the mark.
 pub(crate) fn place(mark: &BackupMark, catalog: &Catalog) -> Option<usize> {
     let is_it = |(number, crc): &(u64, u32)| {
         *number == catalog.number() && (*crc == catalog.crc || *crc == 0 || catalog.is_broken())
@@ -55,18 +55,18 @@ pub(super) async fn judge(
     newest: &Catalog,
     before: Mark,
 ) -> Result<Ownership, Error> {
-    let ownership = by_points(broker, bucket, newest, before).await?;
+    let ownership = by_restore_points(broker, bucket, newest, before).await?;
     let begins = ownership == Ownership::Own && newest.number() == 0;
     if begins && garbage_collection::has_objects(bucket.store()).await? {
         // The backup may have begun meanwhile.
-        let has_points = !history::numbers(bucket.store(), 0).await?.is_empty();
+        let has_restore_points = !history::numbers(bucket.store(), 0).await?.is_empty();
         let later = Error::Unavailable("restore points are being added".to_owned());
-        return if has_points { Err(later) } else { Ok(Ownership::Orphaned) };
+        return if has_restore_points { Err(later) } else { Ok(Ownership::Orphaned) };
     }
     Ok(ownership)
 }
 
-async fn by_points(
+async fn by_restore_points(
     broker: &Broker,
     bucket: &Bucket,
     newest: &Catalog,
@@ -127,7 +127,7 @@ async fn has_remote_records(broker: &Broker) -> bool {
     broker.call_all(of_shard).await.contains(&true)
 }
 
-/// The catalog of the last point that this cluster has written, if the prefix still has it.
+/// The catalog of the last restore point that this cluster has written, if the prefix still has it.
 pub(crate) async fn last_own(
     broker: &Broker,
     store: &Store,
@@ -171,7 +171,7 @@ async fn last_before_claims(
     Ok(None)
 }
 
-/// Announces the point after `before` and writes it. Fails if the mark is no longer `seen`, by which the caller has
+/// Announces the restore point after `before` and writes it. Fails if the mark is no longer `seen`, by which the caller has
 /// judged `before`.
 pub(crate) async fn append(
     broker: &Broker,
@@ -204,7 +204,7 @@ fn following(mark: &BackupMark, url: String, before: &Catalog, next: &Catalog) -
             points.extend(mark.points[..at].iter().take(ATTEMPTS_MAX));
             points.push(mark.points[at]);
         }
-        // If the claim fails, the cluster still knows its own last point.
+        // If the claim fails, the cluster still knows its own last restore point.
         None if is_claim => {
             let surplus = mark.points.len().saturating_sub(ATTEMPTS_MAX + 1);
             points.extend(&mark.points[surplus..]);

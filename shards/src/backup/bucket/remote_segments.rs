@@ -33,13 +33,13 @@ const REWRITE_AFTER_UPLOADS: u32 = 24;
 const REWRITTEN_AT_ONCE: u64 = 4;
 /// A remote rewrite or a cluster snapshot is given up after this time, and ten intervals, without progress.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Fewer intervals without a consistent point are no pause of the backup.
+/// Fewer intervals without a consistent restore point are no pause of the backup.
 const PAUSE_INTERVALS: u32 = 3;
 
 #[derive(Clone, Copy)]
 pub(super) struct RemoteRewrite {
     term: Term,
-    /// Remote segments that were born before this point are still to be replaced.
+    /// Remote segments that were born before this restore point are still to be replaced.
     began: u64,
     until: Instant,
 }
@@ -143,7 +143,7 @@ impl Upload<'_> {
         Ok(())
     }
 
-    /// Begins a remote rewrite if one is due. Returns the point at which the one that is under way has begun.
+    /// Begins a remote rewrite if one is due. Returns the restore point at which the one that is under way has begun.
     fn continue_rewrite(&self, job: &Job) -> Option<u64> {
         let (state, mut remote_rewrites) = (&job.state, self.bucket.remote_rewrites.borrow_mut());
         let running =
@@ -173,11 +173,11 @@ impl Upload<'_> {
 
     /// Whether compaction can have removed tombstones that no remote segment has. It is true once for each pause.
     pub(crate) fn may_lack_tombstones(&self, job: &Job) -> bool {
-        let (shard, (point, time_ms)) = (self.broker.shard(), self.consistent);
+        let (shard, (restore_point, time_ms)) = (self.broker.shard(), self.consistent);
         let kept_ms = job.partition.borrow().config().compaction.delete_retention_ms;
         let usual_ms = (PAUSE_INTERVALS * self.bucket.options.interval).as_millis() as i64;
         job.log.compacted().clean.0 > job.state.segments_end
-            && job.state.rewritten_at < point
+            && job.state.rewritten_at < restore_point
             && shard.wall_ms().saturating_sub(time_ms) > kept_ms.max(usual_ms)
             && !shard.is_mutated(Mutation::TombstoneBeforeBackup)
     }
@@ -187,7 +187,7 @@ impl Upload<'_> {
         let mut manifest = self.manifest(job, true).await?;
         manifest.segments.retain(|entry| entry.base < local);
         if let Some(last) = manifest.segments.last().filter(|last| last.end < local) {
-            // While no point is consistent, the remote segments of the missing records are not garbage-collected.
+            // While no restore point is consistent, the remote segments of the missing records are not garbage-collected.
             return Err(Failure::Local(format!(
                 "this backup lacks its records from offset {} to {local}: if the prefix has changed, set the old one \
                  again. Otherwise restore them from an earlier point with --point, --topic and --as, and only then give \
@@ -301,10 +301,10 @@ impl Upload<'_> {
         self.bucket.upload_at.pay(shard.now(), cost);
     }
 
-    /// About the time since a point.
-    pub(crate) fn age(&self, point: u64) -> Duration {
+    /// About the time since a restore point.
+    pub(crate) fn age(&self, restore_point: u64) -> Duration {
         self.bucket.options.interval
-            * u32::try_from(self.born.saturating_sub(point)).unwrap_or(u32::MAX)
+            * u32::try_from(self.born.saturating_sub(restore_point)).unwrap_or(u32::MAX)
     }
 }
 

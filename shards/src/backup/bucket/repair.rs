@@ -1,6 +1,6 @@
 //! Replaces the remote segments that the bucket has lost, as far as the disk still has their records.
 //!
-//! What the disk lacks too stays in the manifest, because the object may be put back. No point is consistent until then,
+//! What the disk lacks too stays in the manifest, because the object may be put back. No restore point is consistent until then,
 //! or until the log start has passed it.
 
 use backup::format::{Entry, Manifest, PartitionState};

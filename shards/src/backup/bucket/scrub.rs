@@ -1,7 +1,7 @@
 //! Reads the bucket slowly, to find objects that are missing or corrupt while the disks may still have their records.
 //!
 //! Each shard checks the remote segments of the partitions that it leads, and the controller checks the packs, the
-//! metadata and the last points. One pass reads only heads, and a slower one reads everything. Nothing is changed here:
+//! metadata and the last restore points. One pass reads only heads, and a slower one reads everything. Nothing is changed here:
 //! `repair.rs` and the driver upload again. `findings.rs` passes what remains lost on to the next leader.
 
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::cluster::membership::decides;
 use crate::partition::PartitionRef;
 use crate::shard::{Broker, META_SHARD};
 
-/// In the reason of a point, this says that records are lost, which is reported without delay.
+/// In the reason of a restore point, this says that records are lost, which is reported without delay.
 pub(crate) const LOSS: &str = "the bucket has lost";
 /// A request counts as at least this much towards the rate.
 const REQUEST_BYTES: u64 = 256 << 10;
@@ -35,7 +35,7 @@ pub(super) struct Fault {
     pub error: Error,
     /// An upload has found that the disk lacks its records too.
     pub is_final: bool,
-    /// The manifest that an upload has replaced. The repair counts once a point has another one.
+    /// The manifest that an upload has replaced. The repair counts once a restore point has another one.
     pub repaired_in: Option<Reference>,
 }
 
@@ -49,7 +49,7 @@ impl Fault {
     }
 }
 
-/// Packs or the metadata that cannot be read. Without any, a point of the current chain cannot.
+/// Packs or the metadata that cannot be read. Without any, a restore point of the current chain cannot.
 pub(crate) type SharedFaults = Vec<Reference>;
 
 pub(crate) fn start(broker: &Broker, bucket: &Bucket) {

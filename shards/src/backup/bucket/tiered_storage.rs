@@ -1,6 +1,6 @@
 //! Retention of partitions that have records only in the bucket, or are to have. On the leader's shard.
 //!
-//! The local log start moves by the local retention, and never beyond the remote segments of the last two points, which are read back first.
+//! The local log start moves by the local retention, and never beyond the remote segments of the last two restore points, which are read back first.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Uploads the partitions of one shard, from their ends in the catalog to those of a cluster snapshot.
 //!
 //! A partition with much that is new writes remote segments (`remote_segments.rs`), and all others share packs. Only committed
-//! batches are uploaded, and under new names, so an upload that no point takes leaves garbage at worst. If the store
+//! batches are uploaded, and under new names, so an upload that no restore point takes leaves garbage at worst. If the store
 //! fails, no further object is begun, and those that are finished count.
 
 use std::cell::{Cell, RefCell};
@@ -34,7 +34,7 @@ const OBJECT_TIME_MIN: Duration = Duration::from_secs(10);
 /// the records are uploaded once `backup.enable` allows it.
 const GAP_BATCH_EPOCH: i32 = i32::MAX;
 
-/// What the next point is to say.
+/// What the next restore point is to say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     pub packs: Vec<Reference>,
@@ -43,7 +43,7 @@ pub(crate) struct Report {
     pub behind: Vec<Behind>,
 }
 
-/// A partition that the point does not have up to the cluster snapshot.
+/// A partition that the restore point does not have up to the cluster snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Behind {
     pub group: GroupId,
@@ -52,7 +52,7 @@ pub(crate) struct Behind {
     pub reason: String,
 }
 
-/// A point names only the first partition that is behind.
+/// A restore point names only the first partition that is behind.
 pub(crate) fn put_losses_first(behind: &mut [Behind]) {
     if let Some(at) = behind.iter().position(|it| it.reason.contains(LOSS)) {
         behind.swap(0, at);
@@ -67,9 +67,9 @@ pub(crate) fn time_limit(bucket: &Bucket) -> Duration {
 pub(super) struct Upload<'a> {
     pub broker: &'a Broker,
     pub bucket: &'a Bucket,
-    /// The number of the newest point.
+    /// The number of the newest restore point.
     pub born: u64,
-    /// The number and the time of the last consistent point.
+    /// The number and the time of the last consistent restore point.
     pub consistent: (u64, i64),
     snapshot_id: u64,
     pub until: Cell<Instant>,
@@ -410,7 +410,7 @@ impl Upload<'_> {
 }
 
 /// Uploads a remote segment or a pack. Objects begin small, and grow as far as the link has proved to carry them, so that
-/// points are written on a slow link too.
+/// restore points are written on a slow link too.
 pub(super) async fn send(broker: Broker, object: Object) -> Result<(), Error> {
     let (bucket, shard) =
         (broker.bucket().expect("only a node with a bucket uploads"), broker.shard());
@@ -480,12 +480,12 @@ impl Job {
     }
 
     /// A job may drop remote segments whose records are on the disk. It is undone if local retention
-    /// has relied on them meanwhile. Otherwise local retention waits for the next point.
+    /// has relied on them meanwhile. Otherwise local retention waits for the next restore point.
     fn keep_only_copies(&mut self, catalog: &Catalog) {
         let mut partition = self.partition.borrow_mut();
         let pending = &mut partition.pending_deletions;
         if std::mem::replace(&mut pending.upload_term, self.note.term) != self.note.term {
-            // The next point may still be the one with the previous leader's upload.
+            // The next restore point may still be the one with the previous leader's upload.
             pending.point = catalog.number() + 1;
         }
         let Some(old) = catalog.partition(self.key) else { return };

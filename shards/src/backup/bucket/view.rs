@@ -1,6 +1,6 @@
 //! What a node knows of its bucket, and what follows from that for clients and operators.
 //!
-//! Shard 0 reads the points, and every shard has a copy of the result.
+//! Shard 0 reads the restore points, and every shard has a copy of the result.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::scrub::LOSS;
 use super::Bucket;
 use crate::shard::Broker;
 
-/// A backup whose last consistent point is older than this, and than three intervals, is a problem.
+/// A backup whose last consistent restore point is older than this, and than three intervals, is a problem.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
@@ -23,12 +23,12 @@ pub(crate) struct View {
     pub ownership: Ownership,
     /// Those of another writer.
     heartbeats: Vec<String>,
-    /// Since when the node knows that point and those heartbeats, and whether it has known earlier ones.
+    /// Since when the node knows that restore point and those heartbeats, and whether it has known earlier ones.
     pub since: Instant,
     pub has_advanced: bool,
     /// When the bucket was last asked.
     pub asked: Instant,
-    /// Why this node cannot read the points.
+    /// Why this node cannot read the restore points.
     unreadable: Option<String>,
     /// Why the leader of `__meta` could not write the last one.
     unwritten: Option<String>,
@@ -51,7 +51,7 @@ impl View {
         }
     }
 
-    /// Whether the first attempt to read the points is still under way.
+    /// Whether the first attempt to read the restore points is still under way.
     pub(crate) fn is_pending(&self) -> bool {
         self.catalog.is_none() && self.unreadable.is_none()
     }
@@ -62,7 +62,7 @@ impl Bucket {
         self.view.borrow().clone()
     }
 
-    /// Whether the points were there when the node last looked, and are its own.
+    /// Whether the restore points were there when the node last looked, and are its own.
     pub(crate) fn is_sound(&self) -> bool {
         let view = self.view.borrow();
         view.unreadable.is_none() && view.ownership == Ownership::Own
@@ -82,7 +82,7 @@ impl Bucket {
         is_restored || (is_empty && (view.catalog.is_none() || has_other))
     }
 
-    /// The age of the last consistent point of this cluster; without one, the time since the node's start.
+    /// The age of the last consistent restore point of this cluster; without one, the time since the node's start.
     pub(crate) fn age(&self, broker: &Broker) -> Duration {
         match self.reader.catalog().filter(|catalog| catalog.summary.consistent > 0) {
             Some(it) => Duration::from_millis(
@@ -149,7 +149,7 @@ impl Bucket {
     }
 }
 
-/// Reads the points that are new; with `anew`, also those that are known. On shard 0, as all below.
+/// Reads the restore points that are new; with `anew`, also those that are known. On shard 0, as all below.
 pub(crate) async fn refresh(
     broker: &Broker,
     bucket: &Bucket,
@@ -184,7 +184,7 @@ impl Found {
 
 async fn look(broker: &Broker, bucket: &Bucket, anew: bool) -> Result<Found, Error> {
     let (store, view, mark) = (bucket.store(), bucket.view(), ownership::mark(broker));
-    // A prefix that is being put right may get other points with the same numbers.
+    // A prefix that is being put right may get other restore points with the same numbers.
     let known = view.catalog.filter(|_| !anew && view.ownership != Ownership::Incomplete);
     let newest = history::newest(store, known.as_ref()).await?;
     let ownership = ownership::judge(broker, bucket, &newest, mark).await?;
@@ -199,7 +199,7 @@ async fn look(broker: &Broker, bucket: &Bucket, anew: bool) -> Result<Found, Err
     Ok(Found { heartbeats: heartbeat::read(store).await?, newest, ownership, own })
 }
 
-/// This node has written a point.
+/// This node has written a restore point.
 pub(crate) async fn publish(broker: &Broker, bucket: &Bucket, catalog: Arc<Catalog>) {
     let _turn = bucket.following.acquire(1).await;
     show(broker, bucket, Ok(Found::own(catalog))).await;

@@ -9,7 +9,7 @@ use net::builder::BatchBuilder;
 use rt::sim::{Bucket, CrashKind};
 use shards::config::{BucketOptions, Options};
 
-use crate::cluster::bucket::points;
+use crate::cluster::bucket::restore_points;
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::{joining, Cluster};
 
@@ -210,12 +210,12 @@ fn a_topic_of_a_seed_is_still_completed_after_a_restore() {
         assert_eq!(client.create(1, "chosen", 1, 1).await, 0);
     });
     old.sim.run_for(10 * SECOND);
-    let point = points(&bucket).last().expect("there are points").consistent;
+    let restore_point = restore_points(&bucket).last().expect("there are points").consistent;
 
     let copy = Bucket::default();
     bucket.objects().into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
     let new = seeded_with_bucket(&[Duration::ZERO, JOINS_AT, JOINS_AT], "1", &copy);
-    let order = format!("/backup/restore?point={point}&take_over=true");
+    let order = format!("/backup/restore?point={restore_point}&take_over=true");
     let response = new.ask(async move |client| client.post(1, &order).await);
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     new.await_starts(1);

@@ -1,6 +1,6 @@
 //! All machines are lost at some moment, after faults of the cluster and of the bucket.
 //!
-//! The workers of `workers.rs` are at work until then. A consistent point must pass the audit of `exactly_once.rs`, with
+//! The workers of `workers.rs` are at work until then. A consistent restore point must pass the audit of `exactly_once.rs`, with
 //! every commit that was confirmed before its cycle began.
 
 use std::cell::RefCell;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use rt::sim::{assert_revealed, BucketFaults};
 use rt::Mutation;
 
-use super::{consistent_points, newest, require_whole, Plan, Site, PAUSE};
+use super::{consistent_restore_points, newest, require_whole, Plan, Site, PAUSE};
 use crate::cluster::client::ClusterClient;
 use crate::cluster::exactly_once::{audit, create_topics};
 use crate::cluster::ground::LIMIT;
@@ -19,7 +19,7 @@ use crate::cluster::transactional::Producer;
 use crate::cluster::workers::{Ledger, Progress, SharedLedger, TABLE};
 use crate::seeds::for_seeds;
 
-/// The first point that must have each confirmed transaction, by its number.
+/// The first restore point that must have each confirmed transaction, by its number.
 type Due = Rc<RefCell<BTreeMap<usize, u64>>>;
 
 impl Site {
@@ -30,11 +30,11 @@ impl Site {
             let (ledger, due, bucket) = shared.clone();
             async move {
                 loop {
-                    // The cycle of the next point may have begun already.
-                    let point = newest(&bucket) + 2;
+                    // The cycle of the next restore point may have begun already.
+                    let restore_point = newest(&bucket) + 2;
                     for (number, it) in ledger.borrow().transactions.iter().enumerate() {
                         if it.progress == Progress::Committed {
-                            due.borrow_mut().entry(number).or_insert(point);
+                            due.borrow_mut().entry(number).or_insert(restore_point);
                         }
                     }
                     client.shard.sleep(PAUSE).await;
@@ -44,11 +44,15 @@ impl Site {
         (ledger, due)
     }
 
-    /// Audits a cluster that was restored to a point. Returns the number of commits that it had to have.
-    fn judge(&self, point: u64, (ledger, due): &(SharedLedger, Due)) -> Result<usize, String> {
+    /// Audits a cluster that was restored to a restore point. Returns the number of commits that it had to have.
+    fn judge(
+        &self,
+        restore_point: u64,
+        (ledger, due): &(SharedLedger, Due),
+    ) -> Result<usize, String> {
         let mut transactions = ledger.borrow().transactions.clone();
         for (number, it) in transactions.iter_mut().enumerate() {
-            let is_due = due.borrow().get(&number).is_some_and(|first| *first <= point);
+            let is_due = due.borrow().get(&number).is_some_and(|first| *first <= restore_point);
             if it.progress == Progress::Committed && !is_due {
                 it.progress = Progress::Committing;
             }
@@ -57,12 +61,12 @@ impl Site {
         let commits = ledger.borrow().confirmed().count();
         self.ask(|client| async move { client.transaction_coordinator("a").await });
         let audited = self.stage.audit(async move |client, _| audit(client, &ledger).await);
-        audited.map(|()| commits).map_err(|what| format!("{what}, at point {point}"))
+        audited.map(|()| commits).map_err(|what| format!("{what}, at point {restore_point}"))
     }
 
-    fn any_consistent_point(&self) -> u64 {
-        let points = consistent_points(&self.bucket);
-        points[self.stage.below(0, points.len() as u64 - 1) as usize]
+    fn any_consistent_restore_point(&self) -> u64 {
+        let restore_points = consistent_restore_points(&self.bucket);
+        restore_points[self.stage.below(0, restore_points.len() as u64 - 1) as usize]
     }
 }
 
@@ -86,9 +90,9 @@ fn lose_everything(seed: u64) -> Result<usize, String> {
         old.await_backup()?;
     }
     require_whole(&old.bucket)?;
-    let any = old.any_consistent_point().max(first);
+    let any = old.any_consistent_restore_point().max(first);
     old.restored(any)?.judge(any, &work)?;
-    let last = *consistent_points(&old.bucket).last().expect("there is one");
+    let last = *consistent_restore_points(&old.bucket).last().expect("there is one");
     let new = old.successor();
     new.order(&format!("point={last}"))?;
     new.trouble_bucket();
@@ -113,7 +117,7 @@ fn a_cluster_comes_back_from_its_bucket() {
 }
 
 /// On a slow network, the nodes take the steps of a cluster snapshot at different times.
-fn restore_every_point(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+fn check_every_restore_point(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let old = Plan::new(seed, 3, mutation).found();
     old.stage.cluster.client(create_topics);
     let work = old.begin_work();
@@ -121,15 +125,18 @@ fn restore_every_point(seed: u64, mutation: Option<Mutation>) -> Result<(), Stri
     let first = newest(&old.bucket) + 2;
     old.stage.cluster.sim.set_network((20_000, 12_000_000), 0);
     old.stage.run_for(6_000, 6_000)?;
-    let points = consistent_points(&old.bucket).into_iter().filter(|point| *point >= first);
-    let commits: Result<Vec<_>, _> = points.map(|it| old.restored(it)?.judge(it, &work)).collect();
+    let restore_points = consistent_restore_points(&old.bucket)
+        .into_iter()
+        .filter(|restore_point| *restore_point >= first);
+    let commits: Result<Vec<_>, _> =
+        restore_points.map(|it| old.restored(it)?.judge(it, &work)).collect();
     assert!(commits?.last() > Some(&10), "the points have next to nothing");
     Ok(())
 }
 
 #[test]
-fn no_point_has_half_a_transaction() {
-    for_seeds(1, |seed| restore_every_point(seed, None).unwrap());
+fn no_restore_point_has_half_a_transaction() {
+    for_seeds(1, |seed| check_every_restore_point(seed, None).unwrap());
 }
 
 #[test]
@@ -137,7 +144,7 @@ fn no_point_has_half_a_transaction() {
 fn mutation_commit_during_snapshot() {
     let mutation = Mutation::CommitDuringSnapshot;
     assert_revealed(mutation, 60, &["PARTIAL", "NOT ONCE", "TABLE"], |seed| {
-        restore_every_point(seed, Some(mutation))
+        check_every_restore_point(seed, Some(mutation))
     });
 }
 
@@ -168,8 +175,11 @@ fn commit_beyond_the_end(seed: u64) -> Result<(), String> {
         cluster.sim.resume(idle);
         cluster.sim.run_for(Duration::from_micros(50));
     }
-    for point in consistent_points(&old.bucket).into_iter().filter(|point| *point >= first) {
-        let (committed, end) = old.restored(point)?.ask(|client| async move {
+    for restore_point in consistent_restore_points(&old.bucket)
+        .into_iter()
+        .filter(|restore_point| *restore_point >= first)
+    {
+        let (committed, end) = old.restored(restore_point)?.ask(|client| async move {
             loop {
                 if let Some(offset) = client.committed(client.coordinator(1, "g").await, "g").await
                 {
@@ -179,7 +189,9 @@ fn commit_beyond_the_end(seed: u64) -> Result<(), String> {
             }
         });
         if !(1..=end).contains(&committed) {
-            return Err(format!("SKIPPED: point {point} has offset {committed} of {end} records"));
+            return Err(format!(
+                "SKIPPED: point {restore_point} has offset {committed} of {end} records"
+            ));
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use net::builder::BatchBuilder;
 use rt::sim::{BucketFaults, CrashKind, DiskFaults};
 
 use super::tiered_storage::{with_topics, PLAIN, TIERED};
-use super::{consistent_points, newest, points, require_whole, Plan, Site};
+use super::{consistent_restore_points, newest, require_whole, restore_points, Plan, Site};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -25,8 +25,8 @@ impl Site {
             .for_each(|key| self.bucket.tamper(&key, None));
     }
 
-    /// One record for each of so many points.
-    fn write_for_points(&self, count: usize) {
+    /// One record for each of so many restore points.
+    fn write_for_restore_points(&self, count: usize) {
         for _ in 0..count {
             self.write_one();
             self.await_backup().unwrap();
@@ -79,14 +79,14 @@ fn the_loss_of_an_only_copy_is_reported_until_it_is_put_back() {
 }
 
 #[test]
-fn no_point_is_consistent_while_a_loss_lasts_whoever_leads() {
+fn no_restore_point_is_consistent_while_a_loss_lasts_whoever_leads() {
     for (nodes, directory) in [(1, "segments/"), (1, "manifests/"), (3, "segments/")] {
         let site = with_topics(Plan::new(1, nodes, None));
         site.fill().unwrap();
         let objects = site.bucket.objects();
         site.remove(&[directory]);
         site.await_status("has lost the only copy of offsets");
-        let consistent = || points(&site.bucket).last().unwrap().consistent;
+        let consistent = || restore_points(&site.bucket).last().unwrap().consistent;
         let before = consistent();
         for node in 1..=nodes {
             site.stage.cluster.crash(node, CrashKind::Kill);
@@ -122,19 +122,19 @@ fn only_the_end_of_tiered_storage_deletes_remote_records() {
 }
 
 #[test]
-fn a_damaged_point_costs_only_its_own_records_and_needs_consent() {
+fn a_damaged_restore_point_costs_only_its_own_records_and_needs_consent() {
     let old = Plan::new(1, 1, None).found();
-    old.write_for_points(2);
+    old.write_for_restore_points(2);
     let packs = old.keys_in("packs/");
-    old.write_for_points(3);
+    old.write_for_restore_points(3);
     let pack = old.keys_in("packs/").into_iter().find(|key| !packs.contains(key)).unwrap();
-    let point = pack["packs/".len()..][..20].parse::<u64>().unwrap() + 1;
-    old.bucket.tamper(&Summary::key(point), None);
+    let restore_point = pack["packs/".len()..][..20].parse::<u64>().unwrap() + 1;
+    old.bucket.tamper(&Summary::key(restore_point), None);
     old.successor().order("take_over=true").expect("the copy is used");
-    old.lose_point(point);
+    old.lose_restore_point(restore_point);
     let new = old.successor();
     let refusal = new.order("take_over=true").unwrap_err();
-    assert!(refusal.contains(&format!("point {point} cannot be read")), "{refusal}");
+    assert!(refusal.contains(&format!("point {restore_point} cannot be read")), "{refusal}");
     assert!(refusal.contains("offsets 2 to 2 of spread-0 are lost"), "{refusal}");
     new.order("take_over=true&accept_loss=true").unwrap();
     new.await_restore();
@@ -143,7 +143,7 @@ fn a_damaged_point_costs_only_its_own_records_and_needs_consent() {
 }
 
 #[test]
-fn an_undelete_offers_the_inconsistent_point_that_has_more() {
+fn an_undelete_offers_the_inconsistent_restore_point_that_has_more() {
     let site = Plan::new(1, 3, None).found();
     site.ask(|client| async move {
         for topic in ["spread", "scratch"] {
@@ -155,7 +155,7 @@ fn an_undelete_offers_the_inconsistent_point_that_has_more() {
         }
         client.produce(3, "scratch", 0, "record").await
     });
-    site.write_for_points(1);
+    site.write_for_restore_points(1);
     site.stage.cluster.crash(3, CrashKind::Kill);
     site.wait(3);
     site.write_one();
@@ -171,7 +171,7 @@ fn an_undelete_offers_the_inconsistent_point_that_has_more() {
 }
 
 #[test]
-fn a_time_finds_its_point_after_the_clock_was_wrong() {
+fn a_time_finds_its_restore_point_after_the_clock_was_wrong() {
     let site = Plan::new(1, 1, None).found();
     site.write_one();
     let (sim, node) = (&site.stage.cluster.sim, site.stage.cluster.node(1));
@@ -179,14 +179,17 @@ fn a_time_finds_its_point_after_the_clock_was_wrong() {
         sim.set_wall_clock(node, offset_ms);
         site.wait(seconds);
     }
-    let (all, usable) = (points(&site.bucket), consistent_points(&site.bucket));
+    let (all, usable) = (restore_points(&site.bucket), consistent_restore_points(&site.bucket));
     let is_right =
         |it: &&Summary| (it.time_ms - all[0].time_ms).abs() < DAY_MS && it.number >= usable[0];
-    for point in all.iter().filter(is_right).filter(|it| it.number > 10) {
-        let path = format!("/backup/points?limit=1&at_ms={}", point.time_ms);
+    for restore_point in all.iter().filter(is_right).filter(|it| it.number > 10) {
+        let path = format!("/backup/points?limit=1&at_ms={}", restore_point.time_ms);
         let found = site.ask(move |client| async move { client.request(1, "GET", &path).await });
-        let listed = found.split_once(r#""points":"#).unwrap().1;
-        assert!(listed.contains(&format!(r#""number":{},"#, point.number)), "{point:?}: {listed}");
+        let listed = found.split_once(r#""restore_points":"#).unwrap().1;
+        assert!(
+            listed.contains(&format!(r#""number":{},"#, restore_point.number)),
+            "{restore_point:?}: {listed}"
+        );
     }
 }
 
@@ -214,7 +217,7 @@ fn a_restore_names_what_the_default_retention_would_delete() {
         refusal.contains("about 1 offset of topic spread") && refusal.contains("log_retention_ms"),
         "{refusal}"
     );
-    // The record was new at that point, so any cluster may have had it.
+    // The record was new at that restore point, so any cluster may have had it.
     let plan = new.post(format!("/backup/restore?take_over=true&point={early}")).unwrap();
     assert!(
         plan.contains(r#""losses":[]"#) && plan.contains("about 1 offset of topic spread"),
@@ -223,7 +226,7 @@ fn a_restore_names_what_the_default_retention_would_delete() {
 }
 
 #[test]
-fn the_copy_of_the_newest_point_keeps_its_tiered_records() {
+fn the_copy_of_the_newest_restore_point_keeps_its_tiered_records() {
     let site = with_topics(Plan::new(1, 1, None));
     site.fill().unwrap();
     site.while_stopped(|| site.remove(&["points/"]));
@@ -232,10 +235,10 @@ fn the_copy_of_the_newest_point_keeps_its_tiered_records() {
 }
 
 #[test]
-fn a_lost_first_point_does_not_stop_the_backup() {
+fn a_lost_first_restore_point_does_not_stop_the_backup() {
     let site = Plan::new(1, 1, None).found();
-    site.write_for_points(1);
-    site.while_stopped(|| site.lose_point(1));
+    site.write_for_restore_points(1);
+    site.while_stopped(|| site.lose_restore_point(1));
     assert_eq!(site.restored_whole().unwrap().write_one(), 1);
 }
 
@@ -249,8 +252,8 @@ fn a_lost_claim_does_not_bring_undone_records_back() {
     site.ask(|client| async move { client.transaction_coordinator("a").await });
     site.fill().unwrap();
     let (records, claim) =
-        (site.compare(TIERED).unwrap(), points(&site.bucket).last().unwrap().claim);
-    site.while_stopped(|| site.lose_point(claim));
+        (site.compare(TIERED).unwrap(), restore_points(&site.bucket).last().unwrap().claim);
+    site.while_stopped(|| site.lose_restore_point(claim));
     assert_eq!(site.compare(TIERED), Ok(records));
     site.await_status(r#""problem":null"#);
 }
@@ -258,16 +261,16 @@ fn a_lost_claim_does_not_bring_undone_records_back() {
 #[test]
 fn a_restore_names_the_topics_that_only_a_lost_claim_had() {
     let old = Plan::new(1, 1, None).found();
-    old.write_for_points(1);
+    old.write_for_restore_points(1);
     let site = old.restored_whole().unwrap();
     site.await_backup().unwrap();
-    site.lose_point(points(&site.bucket).last().unwrap().claim);
+    site.lose_restore_point(restore_points(&site.bucket).last().unwrap().claim);
     let refusal = site.successor().order("take_over=true").unwrap_err();
     assert!(refusal.contains("topic spread is missing"), "{refusal}");
 }
 
 #[test]
-fn a_repair_counts_only_with_its_point() {
+fn a_repair_counts_only_with_its_restore_point() {
     let site = with_topics(Plan::new(1, 1, None));
     site.configure(TIERED, "local.retention.ms", "600000");
     site.write_more(4);
@@ -301,7 +304,7 @@ fn a_loss_that_a_consumer_meets_is_reported_before_the_next_scrub() {
 
 /// The application commits the end of each acknowledged record, at a coordinator with a fast disk.
 #[test]
-fn a_point_has_what_a_stalled_leader_has_acknowledged_before_its_committed_offsets() {
+fn a_restore_point_has_what_a_stalled_leader_has_acknowledged_before_its_committed_offsets() {
     let site = Plan::new(1, 3, None).found();
     let (coordinator, leader, partition) = site.ask(|client| async move {
         assert_eq!(client.create(1, "spread", 3, 3).await, 0);
@@ -325,7 +328,7 @@ fn a_point_has_what_a_stalled_leader_has_acknowledged_before_its_committed_offse
             assert_eq!((code, client.commit(coordinator, "g", offset + 1).await), (0, 0));
         }
     });
-    let restored = site.restored(consistent_points(&site.bucket).pop().unwrap()).unwrap();
+    let restored = site.restored(consistent_restore_points(&site.bucket).pop().unwrap()).unwrap();
     restored.wait(5);
     restored.ask(move |client| async move {
         let committed = client.committed(client.coordinator(1, "g").await, "g").await.unwrap();

@@ -78,7 +78,7 @@ impl Plan {
         }
     }
 
-    /// Starts empty nodes, whose clocks show a time after the newest point.
+    /// Starts empty nodes, whose clocks show a time after the newest restore point.
     fn start(self, bucket: &Bucket) -> Site {
         let Plan {
             seed,
@@ -113,8 +113,8 @@ impl Plan {
         };
         let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], options);
         mutation.into_iter().for_each(|mutation| cluster.sim.mutate(mutation));
-        let points = points(bucket);
-        if let Some((first, last)) = points.first().zip(points.last()) {
+        let restore_points = restore_points(bucket);
+        if let Some((first, last)) = restore_points.first().zip(restore_points.last()) {
             let later_ms = (last.time_ms - first.time_ms).abs() + 60_000;
             (1..=nodes).for_each(|node| cluster.sim.set_wall_clock(cluster.node(node), later_ms));
         }
@@ -143,8 +143,8 @@ impl Site {
         cluster.job(async move |client| body(client).await).finish(&cluster.sim, 2 * LIMIT)
     }
 
-    fn lose_point(&self, number: u64) {
-        keys_of_point(number).iter().for_each(|key| self.bucket.tamper(key, None));
+    fn lose_restore_point(&self, number: u64) {
+        keys_of_restore_point(number).iter().for_each(|key| self.bucket.tamper(key, None));
     }
 
     fn wait(&self, seconds: u64) {
@@ -179,16 +179,16 @@ impl Site {
         self.bucket.set_faults(BucketFaults::default());
     }
 
-    /// Waits for a consistent point that has all which was acknowledged so far.
+    /// Waits for a consistent restore point that has all which was acknowledged so far.
     fn await_backup(&self) -> Result<(), String> {
         let first = newest(&self.bucket) + 2;
         for _ in 0..240 {
             self.stage.cluster.sim.run_for(INTERVAL);
-            if points(&self.bucket).last().is_some_and(|it| it.consistent >= first) {
+            if restore_points(&self.bucket).last().is_some_and(|it| it.consistent >= first) {
                 return Ok(());
             }
         }
-        Err(format!("STUCK: the backup ends with {:?}", points(&self.bucket).last()))
+        Err(format!("STUCK: the backup ends with {:?}", restore_points(&self.bucket).last()))
     }
 
     /// Empty nodes with a copy of the bucket.
@@ -226,10 +226,10 @@ impl Site {
         });
     }
 
-    /// The cluster on other machines, as of a point.
-    fn restored(&self, point: u64) -> Result<Site, String> {
+    /// The cluster on other machines, as of a restore point.
+    fn restored(&self, restore_point: u64) -> Result<Site, String> {
         let site = self.successor();
-        site.order(&format!("point={point}&take_over=true"))?;
+        site.order(&format!("point={restore_point}&take_over=true"))?;
         site.await_restore();
         Ok(site)
     }
@@ -237,35 +237,35 @@ impl Site {
     /// The same as of now.
     fn restored_whole(&self) -> Result<Site, String> {
         self.await_backup()?;
-        self.restored(points(&self.bucket).last().expect("there are points").consistent)
+        self.restored(restore_points(&self.bucket).last().expect("there are points").consistent)
     }
 }
 
-/// All points that the bucket has, oldest first.
-pub fn points(bucket: &Bucket) -> Vec<Summary> {
+/// All restore points that the bucket has, oldest first.
+pub fn restore_points(bucket: &Bucket) -> Vec<Summary> {
     let objects = bucket.objects().into_iter().filter(|(key, _)| key.starts_with("points/"));
     objects.map(|(_, bytes)| Summary::decode(&bytes).expect("a point").0).collect()
 }
 
-/// The keys of a point and of its copy.
-pub fn keys_of_point(number: u64) -> [String; 2] {
+/// The keys of a restore point and of its copy.
+pub fn keys_of_restore_point(number: u64) -> [String; 2] {
     [Summary::key(number), format!("point-copies/{number:020}")]
 }
 
 fn newest(bucket: &Bucket) -> u64 {
-    points(bucket).last().map_or(0, |point| point.number)
+    restore_points(bucket).last().map_or(0, |restore_point| restore_point.number)
 }
 
-/// The points that can be restored.
-fn consistent_points(bucket: &Bucket) -> Vec<u64> {
-    let points = points(bucket);
-    let oldest = points.last().map_or(0, |point| point.oldest);
+/// The restore points that can be restored.
+fn consistent_restore_points(bucket: &Bucket) -> Vec<u64> {
+    let restore_points = restore_points(bucket);
+    let oldest = restore_points.last().map_or(0, |restore_point| restore_point.oldest);
     let usable =
-        points.iter().filter(|it| it.quality == Quality::Consistent && it.number >= oldest);
-    usable.map(|point| point.number).collect()
+        restore_points.iter().filter(|it| it.quality == Quality::Consistent && it.number >= oldest);
+    usable.map(|restore_point| restore_point.number).collect()
 }
 
-/// What `backup verify` finds in the history, and in its oldest and its newest point.
+/// What `backup verify` finds in the history, and in its oldest and its newest restore point.
 fn damage(bucket: &Bucket) -> Vec<Damage> {
     let (sim, bucket) = (Simulation::new(0, SimOptions::default()), bucket.client());
     let check = Job::start(&sim, "operator", async move |shard| {

@@ -6,7 +6,7 @@ use rt::sim::Link;
 use rt::Mutation;
 use serde_json::Value;
 
-use super::{consistent_points, Plan, Site};
+use super::{consistent_restore_points, Plan, Site};
 use crate::cluster::schemas::Book;
 use crate::cluster::validation::{batch_of, framed, INVALID_RECORD, VALUES};
 
@@ -22,9 +22,9 @@ fn lose_the_newest_ids(mutation: Option<Mutation>) -> Result<(), String> {
         (Plan { has_registry: true, ..Plan::new(1, 3, mutation) }.found(), Book::default());
     site.register(&book, 3)?;
     site.await_backup()?;
-    let point = *consistent_points(&site.bucket).last().unwrap();
+    let restore_point = *consistent_restore_points(&site.bucket).last().unwrap();
     book.give_up(&site.register(&book, 3)?);
-    let restored = site.restored(point)?;
+    let restored = site.restored(restore_point)?;
     restored.register(&book, 5)?;
     book.finish(&restored.stage).map(drop)
 }
@@ -68,7 +68,7 @@ fn every_record_of_a_restore_point_has_its_schema() {
             client.shard.sleep(Duration::from_millis(10)).await;
         }
     });
-    let restored = site.restored(*consistent_points(&site.bucket).last().unwrap()).unwrap();
+    let restored = site.restored(*consistent_restore_points(&site.bucket).last().unwrap()).unwrap();
     restored.ask(|client| async move {
         let (_, id) =
             client.committed_records("events", 0).await.pop().expect("the point has records");
@@ -92,7 +92,7 @@ fn a_restored_topic_has_what_it_once_accepted_and_validates_again() {
         body["id"].as_i64().unwrap()
     });
     site.await_backup().unwrap();
-    let restored = site.restored(*consistent_points(&site.bucket).last().unwrap()).unwrap();
+    let restored = site.restored(*consistent_restore_points(&site.bucket).last().unwrap()).unwrap();
     restored.ask(move |client| async move {
         assert_eq!(client.committed_records("events", 0).await, [(0, "plain".to_owned())]);
         let leader = client.leaders(1, "events").await[0];

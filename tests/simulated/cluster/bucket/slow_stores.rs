@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rt::sim::BucketFaults;
 
-use super::{newest, points, Plan, Site};
+use super::{newest, restore_points, Plan, Site};
 
 const RECORD_BYTES: usize = 1_000;
 
@@ -27,7 +27,7 @@ impl Site {
     }
 
     fn behind_bytes(&self) -> u64 {
-        points(&self.bucket).last().unwrap().behind_bytes
+        restore_points(&self.bucket).last().unwrap().behind_bytes
     }
 }
 

@@ -70,17 +70,17 @@ fn restore_after_stops(seed: u64, order: &[&[usize]]) {
 }
 
 #[test]
-fn a_single_node_writes_a_last_point() {
+fn a_single_node_writes_a_last_restore_point() {
     for_seeds(2, |seed| restore_after_stops(seed, &[&[1]]));
 }
 
 #[test]
-fn nodes_that_stop_together_write_a_last_point() {
+fn nodes_that_stop_together_write_a_last_restore_point() {
     for_seeds(2, |seed| restore_after_stops(seed, &[&[1, 2, 3]]));
 }
 
 #[test]
-fn the_node_that_ends_the_quorum_has_a_last_point_written() {
+fn the_node_that_ends_the_quorum_has_a_last_restore_point_written() {
     for_seeds(2, |seed| {
         restore_after_stops(seed, &[&[1], &[2], &[3]]);
         restore_after_stops(seed, &[&[3, 2], &[1]]);
@@ -101,7 +101,7 @@ fn with_fragile_topics(seed: u64) -> Site {
 }
 
 #[test]
-fn partitions_that_lose_their_majority_with_a_stopped_node_spoil_no_later_point() {
+fn partitions_that_lose_their_majority_with_a_stopped_node_spoil_no_later_restore_point() {
     for_seeds(4, |seed| {
         let site = with_fragile_topics(seed);
         let cluster = &site.stage.cluster;
@@ -131,7 +131,7 @@ fn partitions_that_lose_their_majority_with_a_stopped_node_spoil_no_later_point(
 
 /// The producer has records there at the last cluster snapshot, and tries to commit before the node has gone.
 #[test]
-fn no_later_point_has_a_part_of_a_transaction_with_such_a_partition() {
+fn no_later_restore_point_has_a_part_of_a_transaction_with_such_a_partition() {
     for_seeds(6, |seed| {
         let site = with_fragile_topics(seed);
         let cluster = &site.stage.cluster;
@@ -205,7 +205,7 @@ fn a_node_that_stops_without_a_bucket_is_not_held_after_its_restart() {
 }
 
 #[test]
-fn a_node_that_returns_and_crashes_spoils_the_points_again() {
+fn a_node_that_returns_and_crashes_spoils_the_restore_points_again() {
     let site = with_fragile_topics(1);
     let cluster = &site.stage.cluster;
     cluster.ask(async |client| client.produce(1, "first", 0, "kept").await);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rt::sim::{Bucket, BucketFaults, CrashKind};
 
 use super::tiered_storage::{with_topics, TIERED};
-use super::{newest, points, require_whole, Plan, Site};
+use super::{newest, require_whole, restore_points, Plan, Site};
 
 impl Site {
     pub(super) fn write_one(&self) -> i64 {
@@ -42,9 +42,9 @@ fn an_old_cluster_that_goes_on_changes_nothing_after_a_take_over() {
     new.await_restore();
     assert_eq!(new.write_one(), 1);
     new.wait(200);
-    // For the old one, no time has passed, and the point that it would write next is garbage-collected by now.
+    // For the old one, no time has passed, and the restore point that it would write next is garbage-collected by now.
     let before = new.bucket.objects();
-    assert!(points(&new.bucket)[0].number > 30);
+    assert!(restore_points(&new.bucket)[0].number > 30);
     old.write_one();
     old.await_status("belongs to cluster");
     old.wait(200);
@@ -56,7 +56,7 @@ fn an_old_cluster_that_goes_on_changes_nothing_after_a_take_over() {
 }
 
 #[test]
-fn a_store_that_ignores_conditions_gets_no_point() {
+fn a_store_that_ignores_conditions_gets_no_restore_point() {
     let bucket = Bucket::default();
     bucket.set_faults(BucketFaults { ignores_conditions: true, ..BucketFaults::default() });
     let site = Plan::new(1, 1, None).start(&bucket);
@@ -84,7 +84,7 @@ fn no_backup_begins_in_the_place_of_one_that_has_gone() {
     let site = Plan::new(1, 1, None).found();
     site.write_one();
     site.await_backup().unwrap();
-    // A point that is being written would arrive after the deletion.
+    // A restore point that is being written would arrive after the deletion.
     let (sim, last) = (&site.stage.cluster.sim, newest(&site.bucket));
     assert!(sim.run_until(|_| newest(&site.bucket) > last, 20 * super::INTERVAL));
     sim.run_for(super::INTERVAL / 5);
@@ -152,14 +152,14 @@ fn a_cluster_whose_uploads_crawl_is_not_taken_for_stopped() {
     production
         .ask(|client| async move { client.produce(1, "spread", 0, &".".repeat(40_000)).await });
     production.wait(10);
-    let (staging, point) =
+    let (staging, restore_point) =
         (Plan::new(2, 1, None).start(&production.bucket), newest(&production.bucket));
     for _ in 0..100 {
         for site in [&production, &staging] {
             site.stage.cluster.sim.run_for(Duration::from_millis(100));
         }
     }
-    assert_eq!(newest(&production.bucket), point, "the upload is not slow");
+    assert_eq!(newest(&production.bucket), restore_point, "the upload is not slow");
     assert!(staging.order("").unwrap_err().contains("--take-over"));
 }
 
@@ -201,7 +201,7 @@ fn no_backup_begins_among_the_objects_of_another_one() {
     let old = Plan::new(1, 1, None).found();
     old.write_one();
     old.await_backup().unwrap();
-    let (points, others): (Vec<_>, Vec<_>) =
+    let (restore_points, others): (Vec<_>, Vec<_>) =
         old.bucket.objects().into_iter().partition(|(key, _)| key.starts_with("point"));
     let copy = Bucket::default();
     others.into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
@@ -209,15 +209,15 @@ fn no_backup_begins_among_the_objects_of_another_one() {
     new.await_status("objects of a backup but no restore point");
     new.wait(10);
     assert_eq!(newest(&copy), 0);
-    points.into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
+    restore_points.into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
     new.order("take_over=true").unwrap();
     new.await_restore();
     assert_eq!(new.write_one(), 1);
 }
 
-/// The cluster cannot know whether its last point was written, so local retention must not rely on that one.
+/// The cluster cannot know whether its last restore point was written, so local retention must not rely on that one.
 #[test]
-fn a_bucket_that_lacks_its_last_points_loses_no_tiered_record() {
+fn a_bucket_that_lacks_its_last_restore_points_loses_no_tiered_record() {
     for lacking in [1, 2] {
         let site = with_topics(Plan::new(1, 1, None));
         site.fill().unwrap();
@@ -228,7 +228,7 @@ fn a_bucket_that_lacks_its_last_points_loses_no_tiered_record() {
         while site.start_of(TIERED, -4) == before {}
         site.stage.cluster.stop(1);
         let (objects, last) = (site.bucket.objects(), newest(&site.bucket));
-        (0..lacking).for_each(|back| site.lose_point(last - back));
+        (0..lacking).for_each(|back| site.lose_restore_point(last - back));
         site.stage.cluster.revive(1);
         if lacking > 1 {
             site.await_status("lacks the restore points");
@@ -247,7 +247,7 @@ fn a_time_at_which_another_cluster_had_the_prefix_needs_consent() {
     staging.order("take_over=true").unwrap();
     staging.await_restore();
     staging.await_backup().unwrap();
-    let theirs = points(&staging.bucket).pop().unwrap();
+    let theirs = restore_points(&staging.bucket).pop().unwrap();
     production.wait(120);
     let done = production.post("/backup/reclaim".to_owned()).unwrap();
     assert!(done.contains(&format!(r#""displaced_point":{}"#, theirs.number)), "{done}");

@@ -165,9 +165,9 @@ fn mutation_local_log_start_ahead() {
     });
 }
 
-/// The upload of its predecessor may have dropped remote segments from the point that is being written.
+/// The upload of its predecessor may have dropped remote segments from the restore point that is being written.
 #[test]
-fn a_new_leader_keeps_its_local_records_until_the_next_point() {
+fn a_new_leader_keeps_its_local_records_until_the_next_restore_point() {
     let site = with_topics(Plan::new(1, 3, None));
     let retain = |ms| site.ask(async move |it| it.set(1, TIERED, "local.retention.ms", ms).await);
     retain("3600000");
@@ -192,7 +192,7 @@ fn a_new_leader_keeps_its_local_records_until_the_next_point() {
     site.compare(TIERED).unwrap();
 }
 
-/// The topic that comes back shares the remote segments of the deleted one, whose points leave the history.
+/// The topic that comes back shares the remote segments of the deleted one, whose restore points leave the history.
 fn undelete(seed: u64, mutation: Option<Mutation>) -> Result<Site, String> {
     let history = Duration::from_secs(150);
     let site = with_topics(Plan { history, ..Plan::new(seed, 1, mutation) });
@@ -202,9 +202,9 @@ fn undelete(seed: u64, mutation: Option<Mutation>) -> Result<Site, String> {
         client.delete_topic(TIERED).await;
         assert_eq!(client.create(1, TIERED, 1, 1).await, 0);
     });
-    let point = super::newest(&site.bucket) - 1;
+    let restore_point = super::newest(&site.bucket) - 1;
     site.wait(history.as_secs() - 20);
-    site.order(&format!("point={point}&topic={TIERED}&as=again"))?;
+    site.order(&format!("point={restore_point}&topic={TIERED}&as=again"))?;
     site.await_restore();
     site.wait(2 * history.as_secs());
     require_whole(&site.bucket)?;
@@ -294,11 +294,11 @@ impl Site {
 }
 
 #[test]
-fn the_points_after_a_damaged_one_keep_their_remote_segments() {
+fn the_restore_points_after_a_damaged_one_keep_their_remote_segments() {
     let site = with_topics(Plan { history: SHORT_HISTORY, ..Plan::new(1, 1, None) });
-    let point = super::newest(&site.bucket) + 2;
+    let restore_point = super::newest(&site.bucket) + 2;
     site.fill().unwrap();
-    site.while_stopped(|| site.lose_point(point));
+    site.while_stopped(|| site.lose_restore_point(restore_point));
     site.wait(8 * SHORT_HISTORY.as_secs());
     site.compare(TIERED).unwrap();
     site.restored_whole().unwrap().compare(TIERED).unwrap();
@@ -312,7 +312,8 @@ fn no_segment_is_collected_while_the_backup_lacks_tiered_records() {
     site.write_more(5);
     let segments = site.keys_in("segments/");
     site.while_stopped(|| {
-        (first_lost..=super::newest(&site.bucket)).for_each(|point| site.lose_point(point));
+        (first_lost..=super::newest(&site.bucket))
+            .for_each(|restore_point| site.lose_restore_point(restore_point));
     });
     site.await_status("lacks the restore points");
     assert!(site.post("/backup/reclaim".to_owned()).unwrap_err().contains("--accept-loss"));

@@ -1,4 +1,4 @@
-//! The record of validated batches outlasts its leader and its cluster. Each point shows what the leader knows.
+//! The record of validated batches outlasts its leader and its cluster. Each restore point shows what the leader knows.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::cluster::ground::LIMIT;
 use crate::job::Job;
 
 impl Site {
-    /// Writes a record through the present leader. Returns that node, and the record of the next point.
+    /// Writes a record through the present leader. Returns that node, and the record of the next restore point.
     fn write_and_back_up(&self) -> (usize, Option<i64>) {
         let leader = self.ask(|client| async move {
             client.in_sync(1, "spread", &[1, 2, 3]).await;

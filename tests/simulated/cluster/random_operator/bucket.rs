@@ -17,7 +17,7 @@ use rt::Mutation;
 use shards::config::{BucketOptions, ObjectSizes, Options};
 
 use super::Operator;
-use crate::cluster::bucket::keys_of_point;
+use crate::cluster::bucket::keys_of_restore_point;
 use crate::cluster::client::{fetch_request, produce_request, ClusterClient};
 use crate::cluster::ground::{options, Cluster, LIMIT};
 
@@ -123,21 +123,29 @@ fn copy_of(bucket: &Bucket) -> Bucket {
     copy
 }
 
-pub(super) fn newest_point(bucket: &Bucket) -> Summary {
-    let points = bucket.objects().into_iter().filter(|(key, _)| key.starts_with("points/"));
-    points.rev().find_map(|(_, bytes)| Some(Summary::decode(&bytes).ok()?.0)).unwrap_or_default()
+pub(super) fn newest_restore_point(bucket: &Bucket) -> Summary {
+    let restore_points = bucket.objects().into_iter().filter(|(key, _)| key.starts_with("points/"));
+    restore_points
+        .rev()
+        .find_map(|(_, bytes)| Some(Summary::decode(&bytes).ok()?.0))
+        .unwrap_or_default()
 }
 
-/// Why a point cannot be restored whole.
-fn damage(bucket: &Bucket, point: u64) -> Option<String> {
+/// Why a restore point cannot be restored whole.
+fn damage(bucket: &Bucket, restore_point: u64) -> Option<String> {
     let (sim, found) = (Simulation::new(0, SimOptions::default()), Rc::new(RefCell::new(None)));
     let (told, bucket) = (found.clone(), copy_of(bucket));
     sim.add_node("operator", 1, move |shard| {
         let (told, store) = (told.clone(), Store::new(&shard, Arc::new(bucket.clone())));
         async move {
             let damage = async {
-                verify::contents(&store, &history::load(&store, point).await?, Depth::Batches, drop)
-                    .await
+                verify::contents(
+                    &store,
+                    &history::load(&store, restore_point).await?,
+                    Depth::Batches,
+                    drop,
+                )
+                .await
             };
             told.replace(Some(damage.await));
         }
@@ -233,7 +241,7 @@ impl Operator {
             bucket.tamper(&key, Some(bytes));
         }
         if !self.beneath_mount.is_empty() {
-            // Without its last points, a restarted node cannot tell its own objects from a copy's.
+            // Without its last restore points, a restarted node cannot tell its own objects from a copy's.
             let status = self.http("GET", "/backup/status".to_owned());
             self.copy_hidden_objects(&bucket, &status);
         }
@@ -283,26 +291,26 @@ impl Operator {
 
     fn await_whole_backup(&mut self, bucket: &Bucket) -> Result<(), String> {
         let (mut first, mut status, mut lack) =
-            (newest_point(bucket).number + 2, String::new(), None);
+            (newest_restore_point(bucket).number + 2, String::new(), None);
         let (mut seconds, mut backlog_bytes) = (0, 0);
         // The scrub must find a lost object first, and a node with two shards checks one a second.
         let has_losses = self.kinds.contains(&super::Kind::LostObject);
         let segments = bucket.objects().keys().filter(|it| it.starts_with("segments/")).count();
         let scrub_seconds = if has_losses { segments as u64 } else { 0 };
-        // A throttled store also refuses retries and points, so at least half of its rate must be useful.
+        // A throttled store also refuses retries and restore points, so at least half of its rate must be useful.
         while seconds < HEALING_SECONDS + scrub_seconds + 2 * backlog_bytes / THROTTLED_BYTES_PER_S
         {
             self.stage.run_for(4_000, 4_000)?;
             seconds += 4;
-            backlog_bytes = backlog_bytes.max(newest_point(bucket).behind_bytes);
+            backlog_bytes = backlog_bytes.max(newest_restore_point(bucket).behind_bytes);
             status = self.http("GET", "/backup/status".to_owned());
             if !self.copy_hidden_objects(bucket, &status) && status.contains("backup reclaim") {
                 self.post("/backup/reclaim".to_owned());
-                first = newest_point(bucket).number + 1;
+                first = newest_restore_point(bucket).number + 1;
             }
-            let point = newest_point(bucket).consistent;
-            if point >= first && status.contains(r#""problem":null"#) {
-                lack = damage(bucket, point);
+            let restore_point = newest_restore_point(bucket).consistent;
+            if restore_point >= first && status.contains(r#""problem":null"#) {
+                lack = damage(bucket, restore_point);
                 if lack.is_none() {
                     return Ok(());
                 }
@@ -320,7 +328,7 @@ impl Operator {
     fn check_restore(&mut self, bucket: &Bucket) -> Result<(), String> {
         let is_damaged =
             self.kinds.contains(&super::Kind::LostObject) && self.stage.below(0, 1) == 0;
-        let keys = keys_of_point(newest_point(bucket).number + 1);
+        let keys = keys_of_restore_point(newest_restore_point(bucket).number + 1);
         if is_damaged {
             let acknowledged = self.tiered.clone();
             self.stage.cluster.ask(async move |client| {

@@ -99,8 +99,8 @@ impl Operator {
         };
         let images: Vec<_> = (1..=nodes).map(images).collect();
         let mut known = bucket.objects();
-        // One point may have been under way.
-        let mut has_new_points = || {
+        // One restore point may have been under way.
+        let mut has_new_restore_points = || {
             let before = std::mem::replace(&mut known, bucket.objects());
             known
                 .keys()
@@ -109,7 +109,7 @@ impl Operator {
                 > 1
         };
         self.stage.run_for(0, 8_000 * self.stage.below(0, 1))?;
-        let is_stale = has_new_points();
+        let is_stale = has_new_restore_points();
         let (settings, times) = (self.settings.clone(), vec![Duration::ZERO; nodes]);
         let copy = Cluster::with_network(cluster.sim.random(), &times, false, move |node, _| {
             settings.borrow().of(node)
@@ -133,7 +133,7 @@ impl Operator {
             }
         }
         write_for_a_while(&copy);
-        match is_stale && has_new_points() {
+        match is_stale && has_new_restore_points() {
             true => Err("FOREIGN: an old copy of the cluster writes to its backup".to_owned()),
             false => Ok(()),
         }

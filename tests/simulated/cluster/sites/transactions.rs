@@ -8,7 +8,7 @@ use rt::sim::Bucket;
 use shards::config::{BucketOptions, Timings};
 
 use super::{ms, near, seconds, Plan, FAR_MS, TOPIC};
-use crate::cluster::bucket::points;
+use crate::cluster::bucket::restore_points;
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
 
@@ -60,7 +60,7 @@ fn the_next_transaction_meets_no_back_off() {
 
 /// Markers take up to three round trips, so at 80 ms the wait of one datacentre is enough.
 #[test]
-fn the_points_of_the_backup_are_consistent_at_200_ms() {
+fn the_restore_points_of_the_backup_are_consistent_at_200_ms() {
     let are_consistent = |change: fn(&mut Timings)| {
         let bucket = Bucket::default();
         let objects = bucket.clone();
@@ -72,11 +72,11 @@ fn the_points_of_the_backup_are_consistent_at_200_ms() {
         let cluster = plan.with_topic("", 3);
         begin_producer(&cluster);
         cluster.sim.run_for(seconds(10));
-        let before = points(&bucket).len();
+        let before = restore_points(&bucket).len();
         cluster.sim.run_for(seconds(60));
-        let later = &points(&bucket)[before..];
+        let later = &restore_points(&bucket)[before..];
         assert!(later.len() > 4);
-        later.iter().all(|point| point.consistent == point.number)
+        later.iter().all(|restore_point| restore_point.consistent == restore_point.number)
     };
     assert!(!are_consistent(|it| it.snapshot_markers_wait = near().snapshot_markers_wait));
     assert!(are_consistent(|_| {}));

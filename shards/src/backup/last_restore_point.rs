@@ -1,10 +1,10 @@
 //! The restore point that a node awaits before it stops, so that a restore has all that it has acknowledged.
 //!
 //! The node closes its clients' connections, and asks the controller for a cycle. No node knows whether the others will
-//! stop too, so each one asks. The controller first holds the writes that no later point could copy
-//! (`bucket/hold.rs`), and one consistent point serves them all. A stop never waits beyond its deadline.
+//! stop too, so each one asks. The controller first holds the writes that no later restore point could copy
+//! (`bucket/hold.rs`), and one consistent restore point serves them all. A stop never waits beyond its deadline.
 //!
-//! Releases before 0.8.0 reject that RPC, and the node then stops without a point.
+//! Releases before 0.8.0 reject that RPC, and the node then stops without a restore point.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering::SeqCst};
@@ -21,11 +21,14 @@ use super::bucket::{calls, Bucket};
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcError, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::backup::last_point";
+
 /// The request names the stopping node.
-pub(super) const LAST_POINT: Rpc<NodeId, Response> =
+pub(super) const LAST_RESTORE_POINT: Rpc<NodeId, Response> =
     Rpc::binary_with_exact_response(RpcId::LastRestorePoint);
 
-/// These outlast an election and the loading of a coordinator, which make a point inconsistent.
+/// These outlast an election and the loading of a coordinator, which make a restore point inconsistent.
 const ATTEMPTS_MAX: u32 = 8;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Longer than any stop.
@@ -53,9 +56,9 @@ impl Wire for Response {
     }
 }
 
-/// Why a node stops without its point.
+/// Why a node stops without its restore point.
 #[derive(Debug, thiserror::Error)]
-enum NoPoint {
+enum NoRestorePoint {
     #[error("the metadata quorum has stopped")]
     NoQuorum,
     #[error("the controller has no object store, is starting, or runs an older release")]
@@ -74,9 +77,9 @@ struct Progress {
     is_over: AtomicBool,
 }
 
-/// Returns on every shard when the point is written or given up. The shard must have closed its clients' connections, and
+/// Returns on every shard when the restore point is written or given up. The shard must have closed its clients' connections, and
 /// must keep its Raft groups running.
-pub(crate) async fn await_point(broker: &Broker, until: Instant) {
+pub(crate) async fn await_restore_point(broker: &Broker, until: Instant) {
     let Some(bucket) = broker.bucket().filter(|it| it.is_started.get()) else { return };
     let shard = broker.shard();
     let progress = shard.common(Arc::<Progress>::default);
@@ -92,16 +95,18 @@ pub(crate) async fn await_point(broker: &Broker, until: Instant) {
             wait_until(broker, || progress.closed.load(SeqCst) >= shard.count()).await;
             obtain(broker, bucket).await
         };
-        match shard.timeout_at(until, writing).await.unwrap_or(Err(NoPoint::TimedOut)) {
+        match shard.timeout_at(until, writing).await.unwrap_or(Err(NoRestorePoint::TimedOut)) {
             Ok(()) => {}
-            // The node that has ended the quorum has asked for the point, and this one cannot have acknowledged more.
-            Err(why @ NoPoint::NoQuorum) if !can_commit_alone(broker) => tracing::info!("no restore point is written: {why}"),
-            Err(why) => tracing::warn!(
+            // The node that has ended the quorum has asked for the restore point, and this one cannot have acknowledged more.
+            Err(why @ NoRestorePoint::NoQuorum) if !can_commit_alone(broker) => {
+                tracing::info!(target: LOG_TARGET, "no restore point is written: {why}")
+            }
+            Err(why) => tracing::warn!(target: LOG_TARGET,
                 "a restore may lack the last records, because this node stops without a consistent restore point: {why}"
             ),
         }
     }
-    bucket.last_point.is_closed.set(true);
+    bucket.last_restore_point.is_closed.set(true);
     progress.is_over.store(true, SeqCst);
 }
 
@@ -118,9 +123,9 @@ async fn wait_until(broker: &Broker, holds: impl Fn() -> bool) {
     }
 }
 
-async fn obtain(broker: &Broker, bucket: &Bucket) -> Result<(), NoPoint> {
+async fn obtain(broker: &Broker, bucket: &Bucket) -> Result<(), NoRestorePoint> {
     let nodes = broker.nodes();
-    let has_point = || bucket.has_last_point(Some(broker.node_id()));
+    let has_restore_point = || bucket.has_last_restore_point(Some(broker.node_id()));
     let has_quorum = || nodes.network().is_none() || nodes.unreachable(&broker.image()).1;
     let asking = async {
         let mut failures = 0;
@@ -132,15 +137,15 @@ async fn obtain(broker: &Broker, bucket: &Bucket) -> Result<(), NoPoint> {
             }
             broker.shard().sleep(RETRY_PAUSE).await;
         }
-        Err(NoPoint::Failed)
+        Err(NoRestorePoint::Failed)
     };
-    match rt::either(wait_until(broker, || has_point() || !has_quorum()), asking).await {
-        Either::Left(()) => has_point().then_some(()).ok_or(NoPoint::NoQuorum),
+    match rt::either(wait_until(broker, || has_restore_point() || !has_quorum()), asking).await {
+        Either::Left(()) => has_restore_point().then_some(()).ok_or(NoRestorePoint::NoQuorum),
         Either::Right(outcome) => outcome,
     }
 }
 
-async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoPoint> {
+async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoRestorePoint> {
     let own = broker.node_id();
     let leader = broker.groups().status(META_GROUP).and_then(|status| status.leader);
     let controller =
@@ -148,9 +153,12 @@ async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoPoint> {
     let Some((controller, network)) = controller.zip(broker.nodes().network()) else {
         return Ok(request(bucket, own).await);
     };
-    match LAST_POINT.send(network, controller, Place::Shard(META_SHARD), &own, CALL_TIMEOUT).await {
+    match LAST_RESTORE_POINT
+        .send(network, controller, Place::Shard(META_SHARD), &own, CALL_TIMEOUT)
+        .await
+    {
         Ok(response) => Ok(response),
-        Err(RpcError::Transport(CallError::Refused(_))) => Err(NoPoint::Refused),
+        Err(RpcError::Transport(CallError::Refused(_))) => Err(NoRestorePoint::Refused),
         Err(_) => Ok(Response::NotController),
     }
 }
@@ -166,12 +174,12 @@ pub(super) async fn respond(broker: &Broker, node: NodeId) -> Option<Response> {
 }
 
 async fn request(bucket: &Bucket, node: NodeId) -> Response {
-    if bucket.last_point.is_closed.get() {
+    if bucket.last_restore_point.is_closed.get() {
         return Response::NotController;
     }
     let (sender, receiver) = rt::oneshot();
     {
-        let mut waiting = bucket.last_point.waiting.borrow_mut();
+        let mut waiting = bucket.last_restore_point.waiting.borrow_mut();
         waiting.retain(|it| !it.sender.is_closed());
         waiting.push(Request { node, sender });
     }
@@ -191,19 +199,19 @@ struct Request {
     sender: oneshot::Sender<Response>,
 }
 
-/// The requests that the next point serves. Dropping it tells their nodes to look for the controller again.
+/// The requests that the next restore point serves. Dropping it tells their nodes to look for the controller again.
 pub(super) struct Served {
     requests: Vec<Request>,
-    /// The stopping nodes for which writes are held, and what a consistent point then means.
+    /// The stopping nodes for which writes are held, and what a consistent restore point then means.
     held_for: Option<(Vec<NodeId>, Stage)>,
 }
 
 impl Served {
-    /// Takes the waiting requests, and responds to those that need no further point.
+    /// Takes the waiting requests, and responds to those that need no further restore point.
     pub(crate) fn take(bucket: &Bucket) -> Served {
-        let mut requests = bucket.last_point.waiting.take();
+        let mut requests = bucket.last_restore_point.waiting.take();
         requests.retain(|it| !it.sender.is_closed());
-        for request in requests.extract_if(.., |it| bucket.has_last_point(Some(it.node))) {
+        for request in requests.extract_if(.., |it| bucket.has_last_restore_point(Some(it.node))) {
             let _ = request.sender.send(Response::Written);
         }
         Served { requests, held_for: None }
@@ -227,8 +235,8 @@ impl Served {
             2 * voters.iter().filter(|node| staying.contains(node)).count() > voters.len();
         let begin = if keeps_quorum { Stage::Begins } else { Stage::BeginsWithoutQuorum };
         let end = match calls::hold(broker, &stopping, begin).await {
-            true => Stage::HasFinalPoint,
-            false => Stage::HasPoint,
+            true => Stage::HasFinalRestorePoint,
+            false => Stage::HasRestorePoint,
         };
         self.held_for = Some((stopping, end));
     }
@@ -251,10 +259,10 @@ mod tests {
 
     #[test]
     fn the_rpc_keeps_its_bytes() {
-        LAST_POINT.request.assert_bytes(&NodeId(2), "02000000");
-        LAST_POINT.response.assert_bytes(&Response::Written, "00");
-        LAST_POINT.response.assert_bytes(&Response::Failed, "01");
-        LAST_POINT.response.assert_bytes(&Response::NotController, "02");
-        assert!(LAST_POINT.response.read("00 00").is_err());
+        LAST_RESTORE_POINT.request.assert_bytes(&NodeId(2), "02000000");
+        LAST_RESTORE_POINT.response.assert_bytes(&Response::Written, "00");
+        LAST_RESTORE_POINT.response.assert_bytes(&Response::Failed, "01");
+        LAST_RESTORE_POINT.response.assert_bytes(&Response::NotController, "02");
+        assert!(LAST_RESTORE_POINT.response.read("00 00").is_err());
     }
 }

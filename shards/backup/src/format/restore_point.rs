@@ -1,4 +1,4 @@
-//! A point: its head is a short [`Summary`], and its body has the [`Changes`] of the catalog (FORMAT.md section 5).
+//! A restore point: its head is a short [`Summary`], and its body has the [`Changes`] of the catalog (FORMAT.md section 5).
 //! Pure; any shard.
 
 use bytes::{BufMut, Bytes};
@@ -11,7 +11,7 @@ use super::{
     VERSION_OF_LEVEL_13,
 };
 
-/// A read of this length has the header and the summary of any point.
+/// A read of this length has the header and the summary of any restore point.
 pub(crate) const SUMMARY_MAX_BYTES: u64 = 1024;
 const REASON_MAX_BYTES: usize = 600;
 /// The flags of a [`PartitionState`].
@@ -19,7 +19,7 @@ const HAS_MANIFEST: u8 = 1;
 const HAS_DAMAGE: u8 = 2;
 const HAS_VALIDATION: u8 = 4;
 
-/// Whether a point can be restored.
+/// Whether a restore point can be restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Quality {
     /// Some partitions may lack records, so transactions may be half applied.
@@ -27,7 +27,7 @@ pub enum Quality {
     Inconsistent = 0,
     /// It has all that was acknowledged before its time, and of each committed transaction all or nothing.
     Consistent = 1,
-    /// A cluster has taken the prefix, to restore the catalog that this point has.
+    /// A cluster has taken the prefix, to restore the catalog that this restore point has.
     Claim = 2,
 }
 
@@ -45,9 +45,9 @@ pub struct Summary {
     pub reason: String,
     pub behind_partitions: u32,
     pub behind_bytes: u64,
-    /// The checksum of the point before it.
+    /// The checksum of the restore point before it.
     pub previous_crc: u32,
-    // The following are numbers of points up to this one; 0 stands for none.
+    // The following are numbers of restore points up to this one; 0 stands for none.
     /// The last one that has the whole catalog.
     pub full: u64,
     /// The last consistent one, and its time.
@@ -55,20 +55,20 @@ pub struct Summary {
     pub consistent_ms: i64,
     /// The last claim.
     pub claim: u64,
-    /// Points before this one may have lost objects. It is a full one.
+    /// Restore points before this one may have lost objects. It is a full one.
     pub oldest: u64,
 }
 
 impl Summary {
     pub fn key(number: u64) -> String {
-        format!("{}/{number:020}", Kind::Point.directory())
+        format!("{}/{number:020}", Kind::RestorePoint.directory())
     }
 
     pub(crate) fn is_full(&self) -> bool {
         self.full == self.number
     }
 
-    /// The chunks of the point, and its checksum.
+    /// The chunks of the restore point, and its checksum.
     pub fn encode(&self, changes: &Changes) -> (Vec<Bytes>, u32) {
         let (mut out, body) = (Vec::new(), changes.encode());
         let Summary { number, term, full, consistent, claim, oldest, behind_bytes, .. } = *self;
@@ -87,21 +87,21 @@ impl Summary {
         let mut states = changes.topics.iter().flat_map(|topic| &topic.partitions);
         let needs_level = states.any(|(_, it)| it.damaged.is_some() || it.validated_from.is_some());
         let version = if needs_level { VERSION_OF_LEVEL_13 } else { VERSION };
-        let (head, crc) = Kind::Point.seal_as(version, &out);
+        let (head, crc) = Kind::RestorePoint.seal_as(version, &out);
         assert!(head.len() as u64 <= SUMMARY_MAX_BYTES, "a summary has {} bytes", head.len());
         (vec![head, body.into()], crc)
     }
 
-    /// From the first bytes of a point: its summary, and its whole length.
+    /// From the first bytes of a restore point: its summary, and its whole length.
     pub fn decode(start: &[u8]) -> Result<(Summary, u64), FormatError> {
         let (summary, body, _) = Summary::open(start)?;
         Ok((summary, (body.position + body.bytes) as u64))
     }
 
-    /// From a whole point: its summary, its changes and its checksum.
-    pub fn decode_whole(point: &[u8]) -> Result<(Summary, Changes, u32), FormatError> {
-        let (summary, body, crc) = Summary::open(point)?;
-        let bytes = Fields::new(&point[body.position..]).bytes(body.bytes)?;
+    /// From a whole restore point: its summary, its changes and its checksum.
+    pub fn decode_whole(restore_point: &[u8]) -> Result<(Summary, Changes, u32), FormatError> {
+        let (summary, body, crc) = Summary::open(restore_point)?;
+        let bytes = Fields::new(&restore_point[body.position..]).bytes(body.bytes)?;
         match crc32c::crc32c(bytes) == body.crc {
             true => Ok((summary, Changes::decode(bytes)?, crc)),
             false => Err(FormatError::Checksum),
@@ -109,7 +109,7 @@ impl Summary {
     }
 
     fn open(start: &[u8]) -> Result<(Summary, Body, u32), FormatError> {
-        let (head, crc) = Kind::Point.open(start)?;
+        let (head, crc) = Kind::RestorePoint.open(start)?;
         read_all(head, |fields| {
             let mut it = Summary::default();
             for number in
@@ -160,9 +160,9 @@ pub struct PartitionState {
     /// The size of the two parts. Both are estimates.
     pub segments_bytes: u64,
     pub packed_bytes: u64,
-    /// Packs that were born before this point have nothing that counts.
+    /// Packs that were born before this restore point have nothing that counts.
     pub packed_since: u64,
-    /// The point after which its compacted records were last uploaded.
+    /// The restore point after which its compacted records were last uploaded.
     pub rewritten_at: u64,
     /// These offsets include all remote segments that are known to be missing or corrupt (format level 13).
     pub damaged: Option<Span>,
@@ -276,7 +276,7 @@ pub struct TopicChanges {
     pub partitions: Vec<(u32, PartitionState)>,
 }
 
-/// A topic that is gone, and the last point that has it. Release 0.2.0 named the last consistent one.
+/// A topic that is gone, and the last restore point that has it. Release 0.2.0 named the last consistent one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deleted {
     pub name: String,
@@ -284,7 +284,7 @@ pub struct Deleted {
     pub time_ms: i64,
 }
 
-/// What a point changes. A full point changes an empty catalog.
+/// What a restore point changes. A full restore point changes an empty catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     pub metadata: Option<Reference>,
@@ -293,7 +293,7 @@ pub struct Changes {
     pub topics: Vec<TopicChanges>,
     pub removed: Vec<TopicId>,
     pub deleted: Vec<Deleted>,
-    /// Points that have brought objects of earlier ones back into use, for a restore.
+    /// Restore points that have brought objects of earlier ones back into use, for a restore.
     pub adoptions: Vec<u64>,
 }
 

@@ -1,4 +1,0 @@
-//! See `point` in `tests/decoders/entries.rs`.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::point(bytes));
