@@ -14,7 +14,7 @@ pub(crate) enum Exit {
     Usage = 2,
     /// This machine cannot run the broker with this configuration: io_uring, limits, a port in use.
     Machine = 3,
-    /// The data directory cannot be used: in use, not writable, damaged, of a newer format.
+    /// The data directory cannot be used: in use, not writable, corrupt, of a newer format.
     DataDirectory = 4,
     /// No cluster was founded or joined in time.
     NoCluster = 5,

@@ -251,7 +251,7 @@ pub(crate) async fn stored(data: &Dir) -> Result<Option<Stored>, FormationError>
         return Ok(None);
     }
     let stored = Stored::decode(&data.read(FILE).await?);
-    stored.map(Some).map_err(|error| FormationError::Damaged(error.to_string()))
+    stored.map(Some).map_err(|error| FormationError::Corrupt(error.to_string()))
 }
 
 /// What waits for the driver.

@@ -20,7 +20,7 @@ pub enum FormationError {
         "the file `{FILE}` of the data directory is damaged ({0}); restore the directory from a backup of the \
          same node, or move it aside and start with an empty one"
     )]
-    Damaged(String),
+    Corrupt(String),
     #[error(transparent)]
     Start(#[from] founding::StartError),
     #[error("the gossip address {0} (UDP) cannot be bound: {1}; choose another gossip.bind")]

@@ -43,7 +43,7 @@ pub(crate) async fn check_directory(
         && members.all(|it| it.replica == META_OWNER.replica)
     {
         true => Ok(()),
-        false => Err(FormationError::Damaged("it is missing".to_owned()).into()),
+        false => Err(FormationError::Corrupt("it is missing".to_owned()).into()),
     }
 }
 

@@ -40,7 +40,7 @@ pub struct Identity {
     pub node_id: i32,
     pub node_uuid: Uuid,
     pub cluster_id: Uuid,
-    /// The metadata group is durable. If the log does not contain it later, the log is damaged.
+    /// The metadata group is durable. If the log does not contain it later, the log is corrupt.
     pub founded: bool,
     /// The replica of `__meta` with which the cluster has admitted this node; none for a founding member.
     pub metadata_replica: Option<ReplicaId>,
@@ -57,7 +57,7 @@ pub enum IdentityError {
         "the file `{FILE}` of the data directory is damaged ({0}); restore it from a backup of the \
          same node, or move the data directory away to start as a new node"
     )]
-    Damaged(&'static str),
+    Corrupt(&'static str),
     #[error(
         "the data directory was written by a newer version of Chronik (its format is `{0}`); start \
          that version, or a newer one"
@@ -136,7 +136,7 @@ impl Identity {
         }
     }
 
-    /// The node id in the contents of the file, unless they are damaged.
+    /// The node id in the contents of the file, unless they are corrupt.
     pub fn node_id_in(bytes: &[u8]) -> Option<i32> {
         Identity::parse(bytes).ok().map(|identity| identity.node_id)
     }
@@ -164,38 +164,38 @@ impl Identity {
     }
 
     fn parse(bytes: &[u8]) -> Result<Identity, IdentityError> {
-        let damaged = IdentityError::Damaged;
-        let text = std::str::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
+        let corrupt = IdentityError::Corrupt;
+        let text = std::str::from_utf8(bytes).map_err(|_| corrupt("it is not text"))?;
         let first = text.lines().next().unwrap_or_default();
         if first != FIRST_LINE && first != FIRST_LINE_WITH_LEVEL {
             return Err(match first.strip_prefix(FIRST_WORD) {
                 Some(version) => IdentityError::Newer(version.to_owned()),
-                None => damaged("its first line is unknown"),
+                None => corrupt("its first line is unknown"),
             });
         }
-        let end = text.find("crc32c = ").ok_or(damaged("its checksum is missing"))?;
+        let end = text.find("crc32c = ").ok_or(corrupt("its checksum is missing"))?;
         let (body, checksum) = text.split_at(end);
         let stored = checksum.trim_end().strip_prefix("crc32c = ").unwrap_or_default();
         if stored != format!("{:08x}", crc32c::crc32c(body.as_bytes())) {
-            return Err(damaged("its checksum is wrong"));
+            return Err(corrupt("its checksum is wrong"));
         }
         let field = |name: &str| {
             let mut lines = body.lines();
             let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "));
-            value.ok_or(damaged("a field is missing"))
+            value.ok_or(corrupt("a field is missing"))
         };
         let uuid =
-            |name: &str| Uuid::parse_str(field(name)?).map_err(|_| damaged("a UUID is malformed"));
+            |name: &str| Uuid::parse_str(field(name)?).map_err(|_| corrupt("a UUID is malformed"));
         let replica = field(REPLICA).ok().map(str::parse).transpose();
-        let replica = replica.map_err(|_| damaged("the id of a replica is no number"))?;
+        let replica = replica.map_err(|_| corrupt("the id of a replica is no number"))?;
         let level = if first == FIRST_LINE { "0" } else { field(LEVEL)? };
-        let format_level = level.parse().map_err(|_| damaged("the format level is no number"))?;
+        let format_level = level.parse().map_err(|_| corrupt("the format level is no number"))?;
         if format_level > FORMAT_LEVEL {
             return Err(IdentityError::Newer(format!("level {format_level}")));
         }
         Ok(Identity {
             format_level,
-            node_id: field("node_id")?.parse().map_err(|_| damaged("node_id is no number"))?,
+            node_id: field("node_id")?.parse().map_err(|_| corrupt("node_id is no number"))?,
             node_uuid: uuid("node_uuid")?,
             cluster_id: uuid("cluster_id")?,
             founded: field("founded")? == "true",

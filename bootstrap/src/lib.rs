@@ -59,7 +59,7 @@ use uuid::Uuid;
 use wal::ages::Ages;
 use wal::directories::Directories;
 use wal::layout::{Layout, LayoutError};
-use wal::{offline, shard_of, Damage, Flush, Owner, Recovered, ReplayProgress, Wal, WalError};
+use wal::{offline, shard_of, Corruption, Flush, Owner, Recovered, ReplayProgress, Wal, WalError};
 
 use crate::copies::CopyGuard;
 
@@ -181,7 +181,7 @@ struct Prepared {
     /// The data directories, by their numbers in the layout.
     directories: Vec<PathBuf>,
     /// Why a replica that the logs lack may have existed all the same.
-    lost: Option<Damage>,
+    lost: Option<Corruption>,
     flush: Flush,
     /// The cluster that this node is a member of, as it was founded.
     cluster: Option<Cluster>,
@@ -351,7 +351,7 @@ async fn prepare(
         layout.wal_dir_in(&directories, ShardId(id)).await?;
     }
     Ages::of(directories.online()).raise().await;
-    let lost = offline::is_unsettled(data).await?.then_some(Damage::DirectoryOffline);
+    let lost = offline::is_unsettled(data).await?.then_some(Corruption::DirectoryOffline);
     let directories = directories.all().iter().map(|data| data.path().to_owned()).collect();
     let remembered = retention::remember(data, &options.settings, identity.format_level).await?;
     let told = Vec::new();
@@ -422,18 +422,18 @@ async fn start_shard(
 /// Logs the result of reading the write-ahead log.
 fn report(shard: &Shard, recovered: &Recovered) {
     let report = &recovered.report;
-    let affected = recovered.replicas.values().any(|replica| replica.damaged.is_some());
-    for damage in &report.damage {
+    let affected = recovered.replicas.values().any(|replica| replica.corrupt.is_some());
+    for corruption in &report.corruption {
         if affected || report.lost.is_some() {
             tracing::error!(
-                "the write-ahead log of shard {} is damaged: {damage}; each replica that this affects \
+                "the write-ahead log of shard {} is damaged: {corruption}; each replica that this affects \
                  is offline, and the log says how it recovers",
                 shard.id()
             );
         } else {
             // It stays there until its file is used again: after a repair, for example.
             tracing::info!(
-                "a part of the write-ahead log of shard {} that no partition needs is damaged: {damage}",
+                "a part of the write-ahead log of shard {} that no partition needs is damaged: {corruption}",
                 shard.id()
             );
         }

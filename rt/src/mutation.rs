@@ -75,7 +75,7 @@ mutations! {
     /// A follower learns the log start offset only after all the records before that entry.
     LogStartBehindRecords,
     /// A read error in a segment does not count as corruption.
-    ReadErrorIsNoDamage,
+    ReadErrorIsNotCorruption,
     /// A node with a corrupt metadata replica exits instead of re-replicating it.
     CorruptMetadataStopsNode,
     /// A copy of a node takes the place of the node while that one is running.

@@ -333,7 +333,7 @@ fn a_file_names_the_directories_in_a_list_which_may_be_empty() {
 }
 
 #[test]
-fn damage_on_an_additional_disk_is_found_and_repaired_there() {
+fn corruption_on_an_additional_disk_is_found_and_repaired_there() {
     let node = Node::stopped();
     let replica = first_in(&first_in(&first_in(&node.disk("b/topics"))));
     let segment = replica.join("00000000000000000000.log");

@@ -112,9 +112,9 @@ fn flip(paths: Vec<PathBuf>, anchor: &[u8], target: &[u8]) {
     panic!("no file has {}", String::from_utf8_lossy(anchor));
 }
 
-/// Crashes the broker, damages its write-ahead log, and starts it after a repair. Returns that one's output.
+/// Crashes the broker, corrupts its write-ahead log, and starts it after a repair. Returns that one's output.
 fn lose(broker: &mut Broker, anchor: &str, target: &[u8]) -> String {
-    // Damage in the last write would count as a crash during it.
+    // Corruption in the last write would count as a crash during it.
     Topic::create(broker, "afterwards", &[]);
     broker.kill();
     flip(files(&broker.data_dir().join("wal"), ".wal"), anchor.as_bytes(), target);
@@ -221,7 +221,7 @@ fn a_repair_leaves_an_ongoing_transaction_alone() {
     let plain: BaseProducer = client(&broker.address()).create().unwrap();
     plain.send(BaseRecord::<str, str>::to(TOPIC).partition(0).payload("damaged")).unwrap();
     plain.flush(TIMEOUT).unwrap();
-    lose(&mut broker, "damaged", b"damaged");
+    lose(&mut broker, "damaged", b"corrupt");
     application.end(true).unwrap();
     application.transact(TOPIC, "last", true);
     assert_eq!(committed(&broker.address()), "first ongoing last");

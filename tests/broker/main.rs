@@ -24,7 +24,7 @@ mod hostile;
 mod hosts;
 mod http;
 mod kept;
-mod kept_damage;
+mod kept_corruption;
 mod kept_files;
 mod kill;
 mod load;

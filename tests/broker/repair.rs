@@ -1,4 +1,4 @@
-//! An operator's way out of a damaged data directory: a segment is cut, its partition is offline, and
+//! An operator's way out of a corrupt data directory: a segment is cut, its partition is offline, and
 //! `chronik-server repair` brings it back. A librdkafka consumer passes over the lost records.
 
 use std::fs::{self, File};
@@ -84,15 +84,15 @@ fn a_cut_segment_takes_its_partition_offline_and_a_repair_brings_it_back() {
     broker.restart();
     assert_eq!(topic.produce(&broker).unwrap_err().0, KAFKA_STORAGE_ERROR);
     broker.wait_for_line("chronik-server repair --data-dir");
-    // One damaged partition does not take the broker out of service, and everybody names it.
+    // One corrupt partition does not take the broker out of service, and everybody names it.
     let named = "partition 0 of topic damaged is offline";
     for path in ["/health", "/health/ready"] {
         let response = get(broker.port(), path);
         assert_eq!(response.status, 200);
         assert!(response.body.contains(named), "{path}: {}", response.body);
     }
-    let damaged = "chronik_partition_damaged{topic=\"damaged\",partition=\"0\"} 1\n";
-    assert!(get(broker.port(), "/metrics").body.contains(damaged));
+    let corrupt = "chronik_partition_damaged{topic=\"damaged\",partition=\"0\"} 1\n";
+    assert!(get(broker.port(), "/metrics").body.contains(corrupt));
     let port = broker.port().to_string();
     assert!(doctor(&broker, &["--kafka-port", &port]).contains(named));
     let topic_of = ["topic", "--bootstrap-server", &broker.address(), "describe", "damaged"];
@@ -153,9 +153,9 @@ fn aborted_records_stay_hidden_when_the_state_file_or_a_marker_is_lost() {
     assert_eq!(read(&broker, "mixed", 2 * ROUNDS), committed);
     let remove: fn(&Path) = |state| fs::remove_file(state).unwrap();
     // In the end, neither the state file nor the log has the outcome of one transaction.
-    for damage in [remove, damage_marker, remove] {
+    for corrupt in [remove, corrupt_marker, remove] {
         assert!(broker.terminate().success());
-        damage(&files(&broker.data_dir().join("topics"), ".state")[0]);
+        corrupt(&files(&broker.data_dir().join("topics"), ".state")[0]);
         let (code, said) = repair(&broker, &["--yes"]);
         assert!(code == Some(0) && said.contains("repaired 1 partition"), "{said}");
         broker.restart();
@@ -163,8 +163,8 @@ fn aborted_records_stay_hidden_when_the_state_file_or_a_marker_is_lost() {
     }
 }
 
-/// Damages the batch with offset 59, the abort marker just before a committed record.
-fn damage_marker(state_file: &Path) {
+/// Corrupts the batch with offset 59, the abort marker just before a committed record.
+fn corrupt_marker(state_file: &Path) {
     let segment = &files(state_file.parent().unwrap(), "00000.log")[0];
     let (mut bytes, mut end) = (fs::read(segment).unwrap(), 0);
     for _ in 0..60 {

@@ -84,7 +84,7 @@ fn search_after_unvalidated_batch(while_down: impl FnOnce(&Broker)) {
     understated.header.set_create_time(TIME_MS + 30);
     let bytes = [&understated.header.encode(), &understated.bytes[HEADER_BYTES..]].concat();
     assert_eq!(produce(&mut wire, "t", bytes), (0, 30));
-    // A later frame shows that damage of this one is no torn write.
+    // A later frame shows that corruption of this one is no torn write.
     assert_eq!(produce(&mut wire, "t", noise([TIME_MS + 31], 10).bytes.into()).0, 0);
     broker.kill();
     while_down(&broker);

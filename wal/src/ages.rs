@@ -71,7 +71,7 @@ pub(crate) async fn read(directory: &Dir) -> io::Result<u64> {
     if !directory.exists(AGE_FILE).await? {
         return Ok(0);
     }
-    // A damaged file looks old, which is refused with a way out.
+    // A corrupt file looks old, which is refused with a way out.
     Ok(String::from_utf8_lossy(&directory.read(AGE_FILE).await?).trim().parse().unwrap_or(0))
 }
 

@@ -1,6 +1,6 @@
 //! Builds the index of a log during a replay, from its frames in order.
 //!
-//! For damaged frames it uses the records that could be salvaged, and for the others the
+//! For corrupt frames it uses the records that could be salvaged, and for the others the
 //! inventories of later frames. The frames after a loss are held back until one of their
 //! inventories covers all of it, or until there are a few of them. If something remains unknown,
 //! every replica may have lost records (`index`). Pure.
@@ -90,7 +90,7 @@ impl Builder {
             self.take_found(&frames, found, items.map_or(&[], Vec::as_slice));
         }
         if !all {
-            self.index.doubt_all(frames.damage);
+            self.index.doubt_all(frames.corruption);
         }
         waiting.into_iter().for_each(|frame| self.take(frame));
     }
@@ -102,7 +102,7 @@ impl Builder {
         for item in items {
             match found.next_if(|found| Item::of(&found.header) == *item) {
                 Some(found) => self.take_one(frames, found),
-                None => self.index.lose_item(item, frames.place, frames.damage),
+                None => self.index.lose_item(item, frames.place, frames.corruption),
             }
         }
         found.for_each(|found| self.take_one(frames, found));
@@ -111,7 +111,7 @@ impl Builder {
     fn take_one(&mut self, frames: &LostFrames, found: SalvagedRecord) {
         match &found.body {
             Some(body) => self.apply(&found.header, found.location, body),
-            None => self.index.lose(&found.header, found.location, frames.damage),
+            None => self.index.lose(&found.header, found.location, frames.corruption),
         }
     }
 

@@ -20,7 +20,7 @@ use crate::histograms::WalHistograms;
 use crate::index::{LiveIndex, Replica};
 use crate::options::WalOptions;
 use crate::read_cache::ReadCache;
-use crate::record::{Damage, Parts, RecordClass};
+use crate::record::{Corruption, Parts, RecordClass};
 use crate::recover::fence_parts;
 use crate::types::{Backpressure, FileSequence, FrameNumber, Identity, Index, Location, Owner};
 
@@ -109,7 +109,7 @@ pub(crate) struct Core {
     pub keeps_until: Cell<Instant>,
     pub disk: Disk,
     pub read_cache: ReadCache,
-    /// The last entry of each replica that was found damaged by a read; one consumer.
+    /// The last entry of each replica that was found to be corrupt by a read; one consumer.
     pub unreadable: RefCell<BTreeMap<Owner, Index>>,
 }
 
@@ -134,7 +134,7 @@ pub(crate) struct State {
     pub in_flight: Option<(FrameNumber, Instant)>,
     pub outbox: VecDeque<DurableFrame>,
     /// Replicas that were fenced since the log was opened and are not reported yet.
-    pub fenced: VecDeque<(Owner, Damage)>,
+    pub fenced: VecDeque<(Owner, Corruption)>,
     /// The oldest file that the log needs, as frames state it from now on.
     pub oldest_declared: FileSequence,
     /// The first frame that states this; it is written even without records.
@@ -222,9 +222,13 @@ impl Core {
     }
 
     /// Fences a replica, and reports it to the layer above.
-    pub(crate) fn fence_running(&self, owner: Owner, damage: Damage) -> Result<Placed, WalError> {
-        let placed = self.put(&fence_parts(owner, damage.encode()), RecordClass::Needed)?;
-        self.state_mut().fenced.push_back((owner, damage));
+    pub(crate) fn fence_running(
+        &self,
+        owner: Owner,
+        corruption: Corruption,
+    ) -> Result<Placed, WalError> {
+        let placed = self.put(&fence_parts(owner, corruption.encode()), RecordClass::Needed)?;
+        self.state_mut().fenced.push_back((owner, corruption));
         self.fence_wakeup.notify_one();
         Ok(placed)
     }

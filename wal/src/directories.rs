@@ -57,7 +57,7 @@ pub enum DirectoryError {
     )]
     Replaced,
     #[error("the file {0} is damaged: restore it from a backup of the same directory")]
-    Damaged(PathBuf),
+    Corrupt(PathBuf),
     #[error(
         "a data directory of this node is offline, so its data is incomplete: start the broker once with that \
          directory or with its replacement"
@@ -361,7 +361,7 @@ impl Mark {
             return Ok(None);
         }
         let mark = Mark::parse(&String::from_utf8_lossy(&dir.read(MARK_FILE).await?));
-        Ok(Some(mark.ok_or_else(|| DirectoryError::Damaged(dir.path().join(MARK_FILE)))?))
+        Ok(Some(mark.ok_or_else(|| DirectoryError::Corrupt(dir.path().join(MARK_FILE)))?))
     }
 
     fn render(&self) -> String {

@@ -78,9 +78,9 @@ pub enum WalError {
     /// The record was replaced, and its file was recycled.
     #[error("no live record at file {} position {}", .0.file, .0.position)]
     Gone(Location),
-    /// A live record is damaged on disk.
+    /// A live record is corrupt on disk.
     #[error("the record at file {} position {} is damaged", .0.file, .0.position)]
-    Damaged(Location),
+    Corrupt(Location),
     /// A file could not be read, opened or listed. This never counts as the end of the log.
     #[error("{0}")]
     Disk(#[from] DiskError),

@@ -90,8 +90,8 @@ pub(crate) struct LogFile {
     pub file: File,
     /// Readers hold it; recycling closes it.
     pub readers: Gate,
-    /// Damage was found in it, so it is renamed and kept instead of being recycled.
-    pub damaged: bool,
+    /// Corruption was found in it, so it is renamed and kept instead of being recycled.
+    pub corrupt: bool,
     /// The spare that takes the place of a kept file when that is retired.
     pub replacement: Option<String>,
     /// See [`crate::KeptFile::id`].
@@ -105,7 +105,7 @@ impl LogFile {
             header,
             file,
             readers: Gate::new(),
-            damaged: false,
+            corrupt: false,
             replacement: None,
             kept_id: None,
         }

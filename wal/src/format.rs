@@ -2,7 +2,7 @@
 //! the log itself defines. FORMAT.md is the specification; a golden test below pins it.
 //!
 //! Every frame header and every record header has a checksum of its own, so that the intact parts
-//! of a damaged frame can be recognised (`salvage`).
+//! of a corrupt frame can be recognised (`salvage`).
 //!
 //! Pure: encodes into and decodes from slices, without I/O. Decoding trusts nothing: every length
 //! is checked against the bytes available. All integers are little-endian.
@@ -62,7 +62,7 @@ pub struct FileHeader {
     /// Set by recovery: the last frame of the log until then. Later frames in older files are
     /// invalid, and frames up to it were durable. `None` in a file prepared ahead.
     pub base: Option<FrameNumber>,
-    /// A copy of the previous file's header, in case that one is damaged.
+    /// A copy of the previous file's header, in case that one is corrupt.
     pub before: Option<FileBefore>,
 }
 
@@ -217,7 +217,7 @@ impl FrameHeader {
     }
 
     /// Reads the frame header at this position of a file; `bytes` begin there. The records of the
-    /// frame may still be damaged.
+    /// frame may still be corrupt.
     pub(crate) fn read(
         file: &FileHeader,
         position: u64,
@@ -268,7 +268,7 @@ pub(crate) fn frame_crc(header: &[u8], salt: u64) -> u32 {
 }
 
 /// Binds record headers to their frame: part of their checksum, so that a record header can be
-/// recognised as one of this frame even if everything around it is damaged.
+/// recognised as one of this frame even if everything around it is corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordSeal(u32);
 

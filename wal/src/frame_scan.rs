@@ -2,8 +2,8 @@
 //!
 //! [`Scan`] gets the headers of all files, oldest first. Then it requests bytes and returns the
 //! frames of the log in order. If it finds an invalid frame, it decides whether that is a torn
-//! write at the end (normal: the write was never acknowledged) or damage (a later frame or file
-//! header shows that it was durable). After damage it continues with the next intact frame and
+//! write at the end (normal: the write was never acknowledged) or corruption (a later frame or file
+//! header shows that it was durable). After corruption it continues with the next intact frame and
 //! reports the place of the lost ones, so that the caller can salvage their records (`salvage`).
 //! Pure. The caller must report read errors, which never count as the end of the log.
 
@@ -13,7 +13,7 @@ use crate::format::{
     blocks, check_frame, BadFrame, FileHeader, FrameCheck, FrameHeader, Laxness, Records,
     BLOCK_BYTES,
 };
-use crate::record::Damage;
+use crate::record::Corruption;
 use crate::types::{FileSequence, FrameNumber, Location};
 
 /// Files are read in chunks of this size; a longer frame is read whole.
@@ -33,7 +33,7 @@ impl ScannedFrame {
     }
 }
 
-/// Frames that were durable and are damaged now.
+/// Frames that were durable and are corrupt now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LostFrames {
     /// The number of the first one; it may be unknown in the oldest file.
@@ -43,7 +43,7 @@ pub struct LostFrames {
     pub place: Location,
     /// The parts of the existing files in which they were.
     pub stretches: Vec<Stretch>,
-    pub damage: Damage,
+    pub corruption: Corruption,
 }
 
 /// A part of a file in the list.
@@ -71,7 +71,7 @@ pub enum Step {
     Finished(Verdict),
 }
 
-/// The end of the log, and damage that was found.
+/// The end of the log, and corruption that was found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verdict {
     /// The last frame of the log; new frames are numbered from the next one.
@@ -87,9 +87,9 @@ pub struct Verdict {
     /// The log was stopped normally.
     pub stopped: bool,
     /// Lost frames that were durable.
-    pub damage: Vec<Damage>,
-    /// The indexes of the damaged files in the list.
-    pub damaged_files: Vec<usize>,
+    pub corruption: Vec<Corruption>,
+    /// The indexes of the corrupt files in the list.
+    pub corrupt_files: Vec<usize>,
     /// The oldest file that the last frame needs.
     pub oldest_file: FileSequence,
 }
@@ -344,18 +344,18 @@ impl Scan {
         let file = self.files[bad.file].sequence;
         let after = self.files[bad.file..=self.file].iter().map(|file| file.sequence);
         let missing = (file.0..).map(FileSequence).zip(after).find(|(due, there)| due != there);
-        let damage = match missing {
-            Some((file, _)) => Damage::MissingFile { file },
-            None => Damage::CorruptFrame { frame, file, position: bad.position },
+        let corruption = match missing {
+            Some((file, _)) => Corruption::MissingFile { file },
+            None => Corruption::CorruptFrame { frame, file, position: bad.position },
         };
-        self.verdict.damage.push(damage);
-        self.verdict.damaged_files.push(bad.file);
+        self.verdict.corruption.push(corruption);
+        self.verdict.corrupt_files.push(bad.file);
         let first = self.expected;
         let place = Location { file, position: bad.position, length: 0 };
         let stretches = self.stretches(bad, (self.file, self.position));
         self.expected = Some(next);
         self.state = State::Replay;
-        Step::Lost(LostFrames { first, last: next.previous(), place, stretches, damage })
+        Step::Lost(LostFrames { first, last: next.previous(), place, stretches, corruption })
     }
 
     /// The parts of the files between two places.

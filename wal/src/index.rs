@@ -8,9 +8,9 @@
 //! the end. `P` is the part of a record's body that a replay keeps; the running index keeps
 //! nothing.
 //!
-//! Damaged records are applied in order too ([`LiveIndex::lose`]): they still replace older
+//! Corrupt records are applied in order too ([`LiveIndex::lose`]): they still replace older
 //! records, and their replica has lost something only if no later record replaces or repeats them.
-//! If not even the number of damaged records is known, every replica may have lost records until
+//! If not even the number of corrupt records is known, every replica may have lost records until
 //! later records prove the opposite ([`Lost`]). Without I/O; one per shard.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use rt::IdMap;
 use crate::format::{record_bytes, RecordHeader, RecordKind};
 use crate::index_map::IndexMap;
 use crate::inventory::{Item, INVENTORY_ITEM_BYTES};
-use crate::record::Damage;
+use crate::record::Corruption;
 use crate::types::{FileSequence, HardState, Index, Location, Owner, ReplicaId, Term, LOG_ITSELF};
 
 /// A live record with an index and a term.
@@ -39,17 +39,17 @@ pub(crate) struct Entry<P> {
     pub location: Location,
     /// The record is a pointer, not the payload.
     pub pointer: bool,
-    /// The record is damaged: the entry exists, but its contents are lost.
-    pub damaged: bool,
+    /// The record is corrupt: the entry exists, but its contents are lost.
+    pub corrupt: bool,
     pub payload: P,
 }
 
-/// What a replica may have lost with damaged records. A later record of the same kind clears its
+/// What a replica may have lost with corrupt records. A later record of the same kind clears its
 /// part; a checkpoint clears everything except entries above it, since it contains vote and
 /// membership too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Lost {
-    pub by: Damage,
+    pub by: Corruption,
     pub hard_state: bool,
     pub membership: bool,
     pub checkpoint: bool,
@@ -59,12 +59,12 @@ pub(crate) struct Lost {
 
 impl Lost {
     /// Everything of the replica may be lost.
-    fn all(by: Damage) -> Lost {
+    fn all(by: Corruption) -> Lost {
         let entries = Some(Index(u64::MAX));
         Lost { by, hard_state: true, membership: true, checkpoint: true, entries }
     }
 
-    fn nothing(by: Damage) -> Lost {
+    fn nothing(by: Corruption) -> Lost {
         Lost { by, hard_state: false, membership: false, checkpoint: false, entries: None }
     }
 
@@ -82,7 +82,7 @@ pub(crate) struct Replica<P> {
     pub checkpoint: Option<Marked<P>>,
     pub entries: IndexMap<Entry<P>>,
     pub tombstone: Option<Location>,
-    pub fence: Option<(Damage, Location)>,
+    pub fence: Option<(Corruption, Location)>,
     pub lost: Option<Lost>,
 }
 
@@ -114,25 +114,25 @@ impl<P> Replica<P> {
     }
 
     /// Whether records of the replica were lost; checked at the end of a replay.
-    pub(crate) fn damage(&self) -> Option<Damage> {
+    pub(crate) fn corruption(&self) -> Option<Corruption> {
         if self.tombstone.is_some() {
             return None;
         }
-        let damaged = self.entries.values().any(|entry| entry.damaged);
-        if let Some(lost) = self.lost.filter(|lost| damaged || !lost.is_nothing()) {
+        let corrupt = self.entries.values().any(|entry| entry.corrupt);
+        if let Some(lost) = self.lost.filter(|lost| corrupt || !lost.is_nothing()) {
             return Some(lost.by);
         }
         let mut expected = self.checkpoint.as_ref().map(|checkpoint| checkpoint.index.next());
         for found in self.entries.indexes() {
             let expected_here = expected.unwrap_or(found);
             if found != expected_here {
-                return Some(Damage::Gap { expected: expected_here, found });
+                return Some(Corruption::Gap { expected: expected_here, found });
             }
             expected = Some(found.next());
         }
         let last = self.last_index().unwrap_or_default();
         let commit = self.commit();
-        (commit > last).then_some(Damage::CommitBeyondLog { commit, last })
+        (commit > last).then_some(Corruption::CommitBeyondLog { commit, last })
     }
 
     /// Live records in a file that no later checkpoint can replace.
@@ -174,9 +174,9 @@ pub(crate) struct LiveIndex<P> {
     replicas: IdMap<Owner, Box<Replica<P>>>,
     files: Files,
     /// The first files of the log are missing, so every replica may have had older records.
-    beginning_lost: Option<Damage>,
+    beginning_lost: Option<Corruption>,
     /// Lost records of replicas without an intact record so far.
-    unmet: Vec<(Item, Location, Damage)>,
+    unmet: Vec<(Item, Location, Corruption)>,
 }
 
 /// The live records of every file that has any.
@@ -281,11 +281,11 @@ impl<P> LiveIndex<P> {
         }
         let mut replica =
             Replica { lost: self.beginning_lost.map(Lost::all), ..Replica::default() };
-        self.unmet.retain(|(item, location, damage)| {
+        self.unmet.retain(|(item, location, corruption)| {
             let this = item.is_of(owner.group);
             if this {
                 let lost = item.header(owner, header.index);
-                replica.lose(&mut self.files, &lost, *location, *damage);
+                replica.lose(&mut self.files, &lost, *location, *corruption);
             }
             !this
         });
@@ -298,20 +298,20 @@ impl<P> LiveIndex<P> {
         replica.entries.after(index).is_some_and(|entry| entry.term < term)
     }
 
-    /// Applies the next record of the log if its header is intact and its body is damaged.
-    pub(crate) fn lose(&mut self, header: &RecordHeader, location: Location, damage: Damage)
+    /// Applies the next record of the log if its header is intact and its body is corrupt.
+    pub(crate) fn lose(&mut self, header: &RecordHeader, location: Location, corruption: Corruption)
     where
         P: Default,
     {
         self.meet(header);
         let replica = self.replicas.entry(header.owner).or_default();
         if replica.tombstone.is_none() {
-            replica.lose(&mut self.files, header, location, damage);
+            replica.lose(&mut self.files, header, location, corruption);
         }
     }
 
     /// Applies the next record of the log if it is known only from an inventory.
-    pub(crate) fn lose_item(&mut self, item: &Item, location: Location, damage: Damage)
+    pub(crate) fn lose_item(&mut self, item: &Item, location: Location, corruption: Corruption)
     where
         P: Default,
     {
@@ -325,39 +325,39 @@ impl<P> LiveIndex<P> {
         };
         let Some(owner) = owner else {
             // A replica may have been created there, and the metadata may contain it.
-            self.unmet.push((*item, location, damage));
-            self.doubt_log(damage);
+            self.unmet.push((*item, location, corruption));
+            self.doubt_log(corruption);
             return;
         };
         let replica = self.replicas.entry(owner).or_default();
         let header = item.header(owner, replica.last_index().unwrap_or_default());
-        replica.lose(&mut self.files, &header, location, damage);
+        replica.lose(&mut self.files, &header, location, corruption);
     }
 
     /// Any replica may have lost records at this place of the log.
-    pub(crate) fn doubt_all(&mut self, damage: Damage) {
+    pub(crate) fn doubt_all(&mut self, corruption: Corruption) {
         for replica in self.replicas.values_mut().filter(|replica| replica.tombstone.is_none()) {
-            replica.lost = Some(Lost::all(damage));
+            replica.lost = Some(Lost::all(corruption));
         }
-        self.doubt_log(damage);
+        self.doubt_log(corruption);
     }
 
     /// The first files of the log are missing. Only before its first record.
-    pub(crate) fn lose_beginning(&mut self, damage: Damage) {
-        self.beginning_lost = Some(damage);
-        self.doubt_log(damage);
+    pub(crate) fn lose_beginning(&mut self, corruption: Corruption) {
+        self.beginning_lost = Some(corruption);
+        self.doubt_log(corruption);
     }
 
     /// A replica that the log does not know may have had records in the lost part.
-    fn doubt_log(&mut self, damage: Damage) {
-        self.replicas.entry(LOG_ITSELF).or_default().lost = Some(Lost::all(damage));
+    fn doubt_log(&mut self, corruption: Corruption) {
+        self.replicas.entry(LOG_ITSELF).or_default().lost = Some(Lost::all(corruption));
     }
 
-    /// Removes damaged entries after their replicas were fenced durably. Otherwise their files
+    /// Removes corrupt entries after their replicas were fenced durably. Otherwise their files
     /// could never be recycled.
-    pub(crate) fn drop_damaged(&mut self) {
+    pub(crate) fn drop_corrupt(&mut self) {
         for (owner, replica) in &mut self.replicas {
-            replica.drop_damaged(&mut self.files, *owner);
+            replica.drop_corrupt(&mut self.files, *owner);
         }
     }
 
@@ -385,7 +385,7 @@ impl<P> LiveIndex<P> {
             term: entry.term,
             location: entry.location,
             pointer: entry.pointer,
-            damaged: entry.damaged,
+            corrupt: entry.corrupt,
             payload: (),
         };
         let replicas = self.replicas.into_iter().map(|(owner, replica)| {
@@ -454,31 +454,31 @@ impl<P> Replica<P> {
             }
             RecordKind::Fence => {
                 files.release(owner, self.fence.take().map(|(_, location)| location));
-                match Damage::decode(body).unwrap_or(Some(Damage::FoundBefore)) {
-                    Some(damage) => {
-                        self.fence = Some((damage, location));
+                match Corruption::decode(body).unwrap_or(Some(Corruption::FoundBefore)) {
+                    Some(corruption) => {
+                        self.fence = Some((corruption, location));
                         files.hold(owner, location);
                     }
                     // An operator has accepted the loss, so the remaining records are valid.
-                    None => self.drop_damaged(files, owner),
+                    None => self.drop_corrupt(files, owner),
                 }
             }
         }
     }
 
-    fn drop_damaged(&mut self, files: &mut Files, owner: Owner) {
+    fn drop_corrupt(&mut self, files: &mut Files, owner: Owner) {
         self.lost = None;
-        if self.entries.values().all(|entry| !entry.damaged) {
+        if self.entries.values().all(|entry| !entry.corrupt) {
             return;
         }
-        for entry in self.entries.values().filter(|entry| entry.damaged) {
+        for entry in self.entries.values().filter(|entry| entry.corrupt) {
             files.release(owner, Some(entry.location));
         }
         let entries = std::mem::take(&mut self.entries).into_entries();
-        self.entries = entries.filter(|(_, entry)| !entry.damaged).collect();
+        self.entries = entries.filter(|(_, entry)| !entry.corrupt).collect();
     }
 
-    /// What an intact record proves about earlier damaged ones.
+    /// What an intact record proves about earlier corrupt ones.
     fn clear_doubt(&mut self, header: &RecordHeader) {
         let Some(mut lost) = self.lost else { return };
         let upto = |last: Index| lost.entries.map(|entries| entries.min(last));
@@ -506,19 +506,24 @@ impl<P> Replica<P> {
 
     /// The term of an intact entry, or of the checkpoint.
     fn term_of(&self, index: Index) -> Option<Term> {
-        let entry = self.entries.get(index).filter(|entry| !entry.damaged);
+        let entry = self.entries.get(index).filter(|entry| !entry.corrupt);
         let checkpoint = self.checkpoint.as_ref().filter(|mark| mark.index == index);
         entry.map(|entry| entry.term).or(checkpoint.map(|mark| mark.term))
     }
 
-    /// Like `apply`, for a record whose body is damaged. If it is a relocated copy, the original
+    /// Like `apply`, for a record whose body is corrupt. If it is a relocated copy, the original
     /// may still exist in an older file.
-    fn lose(&mut self, files: &mut Files, header: &RecordHeader, at: Location, damage: Damage)
-    where
+    fn lose(
+        &mut self,
+        files: &mut Files,
+        header: &RecordHeader,
+        at: Location,
+        corruption: Corruption,
+    ) where
         P: Default,
     {
         let (owner, index, again) = (header.owner, header.index, header.relocated);
-        let mut lost = self.lost.unwrap_or(Lost::nothing(damage));
+        let mut lost = self.lost.unwrap_or(Lost::nothing(corruption));
         match header.kind {
             RecordKind::Append | RecordKind::Pointer | RecordKind::Relocated => {
                 let again = again || header.kind == RecordKind::Relocated;
@@ -528,7 +533,7 @@ impl<P> Replica<P> {
                 if self.entries.get(index).is_none() {
                     self.insert(files, header, at, P::default());
                     if let Some(entry) = self.entries.get_mut(index) {
-                        entry.damaged = true;
+                        entry.corrupt = true;
                     }
                 }
             }
@@ -542,7 +547,7 @@ impl<P> Replica<P> {
                 return;
             }
             // It may have been any entry, and an existing entry remains valid.
-            RecordKind::Fence if !again || self.fence.is_none() => lost = Lost::all(damage),
+            RecordKind::Fence if !again || self.fence.is_none() => lost = Lost::all(corruption),
             RecordKind::Fence => {}
         }
         self.lost = Some(lost);
@@ -553,7 +558,7 @@ impl<P> Replica<P> {
             return;
         }
         let pointer = header.kind == RecordKind::Pointer;
-        let entry = Entry { term: header.term, location, pointer, damaged: false, payload };
+        let entry = Entry { term: header.term, location, pointer, corrupt: false, payload };
         let old = self.entries.insert(header.index, entry);
         files.replace(header.owner, old.map(|entry| entry.location), location);
     }
@@ -674,11 +679,11 @@ mod tests {
     fn a_relocated_entry_comes_back_before_its_neighbours() {
         let mut index = LiveIndex::default();
         apply(&mut index, 2, &[(Append, 8, 5), (Append, 9, 5), (Relocated, 6, 5)]);
-        let gap = Damage::Gap { expected: Index(7), found: Index(8) };
-        assert_eq!(index.replica(OWNER).and_then(|replica| replica.damage()), Some(gap));
+        let gap = Corruption::Gap { expected: Index(7), found: Index(8) };
+        assert_eq!(index.replica(OWNER).and_then(|replica| replica.corruption()), Some(gap));
         apply(&mut index, 3, &[(Relocated, 7, 5)]);
         assert_eq!(entries(&index), [(6, 5), (7, 5), (8, 5), (9, 5)]);
-        assert_eq!(index.replica(OWNER).and_then(|replica| replica.damage()), None);
+        assert_eq!(index.replica(OWNER).and_then(|replica| replica.corruption()), None);
     }
 
     #[test]
@@ -695,11 +700,11 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_beyond_the_log_is_damage() {
+    fn a_commit_beyond_the_log_is_corruption() {
         let mut index = LiveIndex::default();
         apply(&mut index, 1, &[(Checkpoint, 5, 5), (Append, 6, 5), (HardState, 7, 5)]);
-        let damage = Damage::CommitBeyondLog { commit: Index(7), last: Index(6) };
-        assert_eq!(index.replica(OWNER).and_then(|replica| replica.damage()), Some(damage));
+        let corruption = Corruption::CommitBeyondLog { commit: Index(7), last: Index(6) };
+        assert_eq!(index.replica(OWNER).and_then(|replica| replica.corruption()), Some(corruption));
     }
 
     #[test]

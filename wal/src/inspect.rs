@@ -13,7 +13,7 @@ use crate::files::REACHED_FILE;
 use crate::format::{Pointer, RecordHeader, RecordKind};
 use crate::frame_scan::{LostFrames, ScannedFrame};
 use crate::layout::hyphens;
-use crate::record::Damage;
+use crate::record::Corruption;
 use crate::recover::{self, RecoveredReplica};
 use crate::replay::{self, Met};
 use crate::salvage::Salvaged;
@@ -49,7 +49,7 @@ pub async fn inspect(
         reached::DurableEnd::Says(reached) => {
             line(&format!("{}: frame {}", REACHED_FILE, reached.frame));
         }
-        reached::DurableEnd::Damaged => line(&format!("{REACHED_FILE}: DAMAGED")),
+        reached::DurableEnd::Corrupt => line(&format!("{REACHED_FILE}: DAMAGED")),
         reached::DurableEnd::Nothing => {}
     }
     for (name, bytes) in &found.spares {
@@ -78,8 +78,8 @@ pub async fn inspect(
         (None, false) => "not stopped in order".to_owned(),
     };
     line(&format!("last frame {}, {} records, {end}", verdict.last, replayed.records));
-    for damage in &verdict.damage {
-        line(&format!("DAMAGE: {damage}"));
+    for corruption in &verdict.corruption {
+        line(&format!("DAMAGE: {corruption}"));
     }
     if let Some(lost) = replayed.lost() {
         line(&format!("this loss has not been handled by a start yet: {lost}"));
@@ -179,9 +179,9 @@ fn describe_frame(frame: &ScannedFrame, options: &InspectOptions, line: &mut imp
     }
 }
 
-/// `body` is missing if it is damaged.
+/// `body` is missing if it is corrupt.
 fn describe_record(header: &RecordHeader, body: Option<&[u8]>, position: u64) -> String {
-    let damaged = body.is_none();
+    let corrupt = body.is_none();
     let body = body.unwrap_or_default();
     let mut text = format!("  {} ", header.owner);
     let (index, term) = (header.index, header.term);
@@ -208,8 +208,8 @@ fn describe_record(header: &RecordHeader, body: Option<&[u8]>, position: u64) ->
             ),
             None => write!(text, "pointer {index} term {term}, too short"),
         },
-        RecordKind::Fence => match Damage::decode(body) {
-            Ok(Some(damage)) => write!(text, "fence: {damage}"),
+        RecordKind::Fence => match Corruption::decode(body) {
+            Ok(Some(corruption)) => write!(text, "fence: {corruption}"),
             Ok(None) => write!(text, "fence lifted"),
             Err(()) => write!(text, "fence, too short"),
         },
@@ -218,7 +218,7 @@ fn describe_record(header: &RecordHeader, body: Option<&[u8]>, position: u64) ->
     if header.relocated {
         text.push_str(", relocated");
     }
-    if damaged {
+    if corrupt {
         text.push_str(", DAMAGED");
     }
     text
@@ -242,10 +242,10 @@ fn describe_replica<P>(replica: &crate::index::Replica<P>, owner: &str) -> Strin
         }
         _ => text.push_str(", no entries"),
     }
-    if let Some((damage, _)) = replica.fence {
-        let _ = write!(text, ", FENCED: {damage}");
-    } else if let Some(damage) = replica.damage() {
-        let _ = write!(text, ", DAMAGED: {damage}");
+    if let Some((corruption, _)) = replica.fence {
+        let _ = write!(text, ", FENCED: {corruption}");
+    } else if let Some(corruption) = replica.corruption() {
+        let _ = write!(text, ", DAMAGED: {corruption}");
     }
     text
 }

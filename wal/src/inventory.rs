@@ -1,8 +1,8 @@
 //! Inventories: each frame lists the records of earlier frames, so that recovery knows which
-//! replicas a damaged frame concerns.
+//! replicas a corrupt frame concerns.
 //!
 //! Each frame ends with an inventory: 8 bytes (group, kind, index) for each record of the previous
-//! frame, then the same for earlier frames, as far as its last block has room. So a damaged frame
+//! frame, then the same for earlier frames, as far as its last block has room. So a corrupt frame
 //! affects only replicas that had a live record in it. See FORMAT.md, "Inventory". If an inventory
 //! is missing, recovery fences more replicas than necessary. Pure; there is one history per shard.
 
@@ -183,7 +183,7 @@ fn checksum(frame: &[u8], length: usize) -> u32 {
 }
 
 /// Reads the inventory of `frame`: the records of earlier frames, the previous one first. Nothing
-/// if it is damaged.
+/// if it is corrupt.
 pub(crate) fn read(header: &FrameHeader, frame: &[u8]) -> Vec<(FrameNumber, Vec<Item>)> {
     let (start, end) = (header.length as usize, header.whole_bytes() as usize);
     let Some(frame) = frame.get(..end).filter(|_| end - start >= HEAD_BYTES) else {

@@ -35,7 +35,7 @@ impl Wal {
         let _turn = core.keeping.acquire(1).await;
         let is_durable = core.state().written_up_to > (location.file, location.position);
         let file = core.state().files.get(&location.file).cloned();
-        let Some(file) = file.filter(|it| is_durable && !it.damaged && core.running()) else {
+        let Some(file) = file.filter(|it| is_durable && !it.corrupt && core.running()) else {
             return Ok(None);
         };
         let Some(_not_retired) = file.readers.enter() else { return Ok(None) };

@@ -1,7 +1,7 @@
 //! Finds a replica's entries in a kept file, without the log that has written it.
 //!
 //! The frames name the owner of each record, so what segments know about their holes can be rebuilt
-//! from here. Damaged frames give what can be salvaged, and a lost file header follows from the
+//! from here. Corrupt frames give what can be salvaged, and a lost file header follows from the
 //! first intact frame. Reads only, on any shard.
 
 use std::io;
@@ -23,11 +23,11 @@ const PREFIX_BYTES: usize = 128;
 #[derive(Debug, Default)]
 pub struct KeptEntries {
     pub entries: Vec<KeptEntry>,
-    /// Whether a frame is damaged or torn. Otherwise a later entry has always replaced an earlier one.
-    pub has_damage: bool,
+    /// Whether a frame is corrupt or torn. Otherwise a later entry has always replaced an earlier one.
+    pub has_corruption: bool,
 }
 
-/// The body of a record whose header is intact. The body itself may be damaged.
+/// The body of a record whose header is intact. The body itself may be corrupt.
 #[derive(Debug)]
 pub struct KeptEntry {
     pub owner: Owner,
@@ -73,7 +73,7 @@ impl KeptEntries {
             let mut salvaged = Salvaged::default();
             Salvage::new(&file, Laxness::default(), (done, &bytes), numbers.clone(), &mut salvaged)
                 .run();
-            found.has_damage |= salvaged.whole.len() < numbers.count();
+            found.has_corruption |= salvaged.whole.len() < numbers.count();
             found.add(&salvaged, (done, &bytes), replica);
             done = end;
             last = Some(newest.number.0);
@@ -88,7 +88,7 @@ impl KeptEntries {
         replica: Option<ReplicaId>,
     ) {
         for record in &salvaged.records {
-            self.has_damage |= record.body.is_none();
+            self.has_corruption |= record.body.is_none();
             let header = &record.header;
             let is_entry = matches!(header.kind, RecordKind::Append | RecordKind::Relocated);
             if is_entry && replica.is_none_or(|replica| replica == header.owner.replica) {

@@ -22,7 +22,7 @@ use crate::index::{log_bytes, Replica};
 use crate::offline::{self, Substitute, Successor};
 use crate::options::WalOptions;
 use crate::read_cache::ReadCache;
-use crate::record::Damage;
+use crate::record::Corruption;
 use crate::recover::fence_parts;
 use crate::recycle::{self, Live};
 use crate::replay::{self, WalDirectory};
@@ -54,7 +54,7 @@ pub enum LayoutError {
         "the file `layout` of the data directory is damaged ({0}), and without it the current log is \
          unknown; restore it from a backup of the same node"
     )]
-    Damaged(&'static str),
+    Corrupt(&'static str),
     #[error(
         "the data directory was written by another version of Chronik (its layout is {0}; this \
          version supports up to {VERSION}); start that version, or a newer one"
@@ -83,10 +83,10 @@ pub enum LayoutError {
     LogMissing { shard: u16, generation: u32 },
     /// A start determines which replicas have lost records, and writes that to the log.
     #[error(
-        "the log of shard {shard} has lost records ({damage}): start once with {shards} shards, as \
+        "the log of shard {shard} has lost records ({corruption}): start once with {shards} shards, as \
          before, and change the number afterwards"
     )]
-    Lost { shard: u16, shards: u16, damage: Damage },
+    Lost { shard: u16, shards: u16, corruption: Corruption },
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     #[error("{0}")]
@@ -325,8 +325,8 @@ impl Layout {
                 generation: self.generation,
                 error,
             })?;
-            if let Some(damage) = read.lost {
-                return Err(LayoutError::Lost { shard: number, shards: self.shards, damage });
+            if let Some(corruption) = read.lost {
+                return Err(LayoutError::Lost { shard: number, shards: self.shards, corruption });
             }
             old.push(read);
         }
@@ -347,38 +347,38 @@ impl Layout {
 
     /// Decodes the contents of [`LAYOUT_FILE`].
     pub fn parse(content: &[u8]) -> Result<Layout, LayoutError> {
-        let damaged = LayoutError::Damaged;
-        let text = std::str::from_utf8(content).map_err(|_| damaged("it is not text"))?;
+        let corrupt = LayoutError::Corrupt;
+        let text = std::str::from_utf8(content).map_err(|_| corrupt("it is not text"))?;
         // Another version may compute the checksum differently, so the version is checked first.
         let first = text.lines().next().and_then(|line| line.strip_prefix(FIRST_WORDS));
         let version: u32 =
-            first.and_then(|version| version.parse().ok()).ok_or(damaged("version"))?;
+            first.and_then(|version| version.parse().ok()).ok_or(corrupt("version"))?;
         if !(1..=VERSION).contains(&version) {
             return Err(LayoutError::Newer(version));
         }
-        let (body, crc) = text.rsplit_once("crc ").ok_or(damaged("it has no checksum"))?;
-        let crc = u32::from_str_radix(crc.trim_end(), 16).map_err(|_| damaged("bad checksum"))?;
+        let (body, crc) = text.rsplit_once("crc ").ok_or(corrupt("it has no checksum"))?;
+        let crc = u32::from_str_radix(crc.trim_end(), 16).map_err(|_| corrupt("bad checksum"))?;
         if crc != crc32c::crc32c(body.as_bytes()) {
-            return Err(damaged("its checksum is wrong"));
+            return Err(corrupt("its checksum is wrong"));
         }
         let mut lines = body.lines().skip(1);
         let mut field = |name: &'static str| {
             let line = lines.next().and_then(|line| line.strip_prefix(name));
-            line.and_then(|rest| rest.strip_prefix(' ')).ok_or(damaged(name))
+            line.and_then(|rest| rest.strip_prefix(' ')).ok_or(corrupt(name))
         };
-        let node = from_hyphens(field("node")?).ok_or(damaged("node"))?;
-        let generation = field("generation")?.parse().map_err(|_| damaged("generation"))?;
-        let shards = field("shards")?.parse().map_err(|_| damaged("shards"))?;
+        let node = from_hyphens(field("node")?).ok_or(corrupt("node"))?;
+        let generation = field("generation")?.parse().map_err(|_| corrupt("generation"))?;
+        let shards = field("shards")?.parse().map_err(|_| corrupt("shards"))?;
         if shards == 0 {
-            return Err(damaged("shards"));
+            return Err(corrupt("shards"));
         }
         if version == 1 {
             return Ok(Layout { node, generation, shards, directories: 1, directories_crc: 0 });
         }
         let directories =
-            field("folders")?.parse().ok().filter(|it| *it > 1).ok_or(damaged("folders"))?;
+            field("folders")?.parse().ok().filter(|it| *it > 1).ok_or(corrupt("folders"))?;
         let directories_crc =
-            u32::from_str_radix(field("folders_crc")?, 16).map_err(|_| damaged("folders"))?;
+            u32::from_str_radix(field("folders_crc")?, 16).map_err(|_| corrupt("folders"))?;
         Ok(Layout { node, generation, shards, directories, directories_crc })
     }
 }
@@ -389,7 +389,7 @@ struct OldWal {
     replicas: BTreeMap<Owner, Replica<Bytes>>,
     longest_bytes: u64,
     /// Lost records that no start has handled yet.
-    lost: Option<Damage>,
+    lost: Option<Corruption>,
 }
 
 impl OldWal {
@@ -422,11 +422,11 @@ async fn add_successor(
         }
         let read = read_old(shard, &left.wal_dir(data, id).await?, left.identity(id)).await;
         let mut returned = read.map_err(|error| refuse(error.to_string()))?;
-        // Replicas that it has lost altogether were fenced when it went offline, and damaged ones are when they move.
+        // Replicas that it has lost altogether were fenced when it went offline, and corrupt ones are when they move.
         for current in old.iter_mut() {
             current.replicas.retain(|owner, replica| {
                 let is_placeholder = replica.tombstone.is_none()
-                    && matches!(replica.fence, Some((Damage::DirectoryOffline, _)));
+                    && matches!(replica.fence, Some((Corruption::DirectoryOffline, _)));
                 if !is_placeholder {
                     returned.replicas.remove(owner);
                 }
@@ -465,9 +465,10 @@ async fn move_to(
             for live in recycle::live_of(*owner, replica) {
                 move_record(import, source, &cache, live).await?;
             }
-            if let (Some(damage), None, None) = (replica.damage(), replica.fence, replica.tombstone)
+            if let (Some(corruption), None, None) =
+                (replica.corruption(), replica.fence, replica.tombstone)
             {
-                import.put(&fence_parts(*owner, damage.encode())).await?;
+                import.put(&fence_parts(*owner, corruption.encode())).await?;
             }
         }
     }

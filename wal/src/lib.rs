@@ -62,7 +62,7 @@ pub use keep::KeptFile;
 pub use kept_entries::{KeptEntries, KeptEntry};
 pub use options::{Flush, WalOptions, BODY_ALWAYS_TAKEN_BYTES};
 pub use progress::ReplayProgress;
-pub use record::{Damage, PayloadDurable, RecordRef, Tail};
+pub use record::{Corruption, PayloadDurable, RecordRef, Tail};
 pub use recover::{Recovered, RecoveredEntry, RecoveredReplica, RecoveryReport};
 pub use types::{
     shard_of, Backpressure, FileSequence, FrameNumber, GroupId, HardState, Identity, Index,

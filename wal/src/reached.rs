@@ -4,7 +4,7 @@
 //! missing. So the last durable frame is also named in this file, soon after it is durable and when
 //! the log is stopped. Since a log only grows, the file never becomes wrong: it does not have to be
 //! written in order with the frames, and a start does not change it. It is overwritten in place,
-//! within one sector: after a power failure it has the old or the new contents. A damaged file
+//! within one sector: after a power failure it has the old or the new contents. A corrupt file
 //! proves nothing; it is reported and created again. It also contains the header of the current log
 //! file, which no later file may contain yet. One task per shard's log. FORMAT.md, "How far the log
 //! reaches".
@@ -60,7 +60,7 @@ impl Reached {
         block
     }
 
-    /// `None` if it is damaged or has an unknown version.
+    /// `None` if it is corrupt or has an unknown version.
     fn decode(block: &[u8]) -> Option<Reached> {
         if block.len() < RECORD_BYTES || &block[0..8] != MAGIC || u32_at(block, 8) != VERSION {
             return None;
@@ -89,7 +89,7 @@ pub(crate) enum DurableEnd {
     /// There is no such file yet.
     #[default]
     Nothing,
-    Damaged,
+    Corrupt,
     Says(Reached),
 }
 
@@ -109,7 +109,7 @@ pub(crate) async fn read(
 ) -> Result<DurableEnd, WalError> {
     let file = dir.open_file(REACHED_FILE, options).await?;
     let block = file.read_at(0, BLOCK_BYTES as usize).await?;
-    let Some(reached) = Reached::decode(&block) else { return Ok(DurableEnd::Damaged) };
+    let Some(reached) = Reached::decode(&block) else { return Ok(DurableEnd::Corrupt) };
     match expected.filter(|expected| *expected != reached.identity) {
         Some(expected) => Err(WalError::Foreign {
             name: REACHED_FILE.to_owned(),
@@ -140,8 +140,8 @@ impl Mark {
     ) -> Result<Option<Mark>, DiskError> {
         let says = match found {
             DurableEnd::Says(reached) => reached.frame,
-            DurableEnd::Nothing | DurableEnd::Damaged => {
-                if found == DurableEnd::Damaged {
+            DurableEnd::Nothing | DurableEnd::Corrupt => {
+                if found == DurableEnd::Corrupt {
                     let shard = shard.id().0;
                     tracing::warn!(
                         shard,

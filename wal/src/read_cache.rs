@@ -3,7 +3,7 @@
 //! A block has dozens of short records, usually of different replicas, and direct I/O reads all of
 //! it for each of them. The bytes here cannot be stale: only blocks of durable records are read, a
 //! durable block is never written again, and a recycled file gets a new sequence number. Every
-//! record is checked on each read, and only the disk can declare it damaged. One per log and shard.
+//! record is checked on each read, and only the disk can declare it corrupt. One per log and shard.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -149,12 +149,12 @@ pub(crate) async fn read_body(
 fn checked_body(shard: &Shard, record: Bytes, location: Location) -> Result<Bytes, WalError> {
     let is_whole = record.len() == RECORD_HEADER_BYTES + location.length as usize;
     let header = RecordHeader::decode(&record).filter(|_| is_whole);
-    let Some(header) = header else { return Err(WalError::Damaged(location)) };
+    let Some(header) = header else { return Err(WalError::Corrupt(location)) };
     let body = record.slice(RECORD_HEADER_BYTES..);
     let intact =
         crc32c::crc32c(&body) == header.body_crc || shard.is_mutated(Mutation::IgnoreChecksum);
     if header.body_length != location.length || !intact {
-        return Err(WalError::Damaged(location));
+        return Err(WalError::Corrupt(location));
     }
     Ok(body)
 }

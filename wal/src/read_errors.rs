@@ -30,7 +30,7 @@ pub fn is_corruption(shard: &Shard, error: &io::Error) -> bool {
         && !is_transient(error)
         && error.kind() != ErrorKind::PermissionDenied
         && !other.contains(&error.kind())
-        && !shard.is_mutated(Mutation::ReadErrorIsNoDamage)
+        && !shard.is_mutated(Mutation::ReadErrorIsNotCorruption)
 }
 
 /// Whether a message reports EACCES or EPERM. The reasons for which a replica cannot be used are passed on as text.

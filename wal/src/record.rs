@@ -135,7 +135,7 @@ impl RecordRef<'_> {
 }
 
 /// The last bytes of a body, whose CRC-32C the caller knows. The log then reads them only to copy
-/// them. With a wrong checksum, recovery would take the record for damaged.
+/// them. With a wrong checksum, recovery would take the record for corrupt.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Tail {
     pub bytes: usize,
@@ -194,17 +194,17 @@ impl Head {
 
 /// Why a replica may have lost durable records. Such a replica does not vote, campaign or
 /// acknowledge until it is removed and added again as a new replica. A sole voter stays offline
-/// until an operator accepts the loss ([`crate::Wal::accept_damage`]).
+/// until an operator accepts the loss ([`crate::Wal::accept_corruption`]).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Damage {
-    /// A durable frame is damaged and contained, or may have contained, a live record of the
+pub enum Corruption {
+    /// A durable frame is corrupt and contained, or may have contained, a live record of the
     /// replica.
     #[error("frame {frame} of the log is damaged (file {file}, position {position})")]
     CorruptFrame { frame: FrameNumber, file: FileSequence, position: u64 },
     /// A file of the log is missing.
     #[error("log file {file} is missing")]
     MissingFile { file: FileSequence },
-    /// The header of a file is damaged, so its frames cannot be verified.
+    /// The header of a file is corrupt, so its frames cannot be verified.
     #[error("the header of log file {file} is damaged")]
     UnreadableHeader { file: FileSequence },
     /// The last file of the log was truncated, so later frames may be missing.
@@ -219,11 +219,11 @@ pub enum Damage {
     /// There is a gap between entries.
     #[error("entry {expected} is missing: the next one is {found}")]
     Gap { expected: Index, found: Index },
-    /// An earlier recovery was interrupted after it had found damage; only its log messages show
-    /// the kind of damage.
+    /// An earlier recovery was interrupted after it had found corruption; only its log messages show
+    /// the kind of corruption.
     #[error("an earlier recovery found damage and was interrupted")]
     FoundBefore,
-    /// A record of the replica was found to be damaged when its file had to be recycled.
+    /// A record of the replica was found to be corrupt when its file had to be recycled.
     #[error("a record in log file {file} at position {position} is damaged")]
     CorruptRecord { file: FileSequence, position: u64 },
     /// The replica is being repaired, or was when the repair ended too soon.
@@ -251,57 +251,57 @@ pub enum Damage {
 
 const FENCE_BYTES: usize = 24;
 
-impl Damage {
+impl Corruption {
     /// The body of a fence record (FORMAT.md, "Fence").
     pub(crate) fn encode(&self) -> Head {
         let (code, first, second) = match *self {
-            Damage::CorruptFrame { frame, file, position } => {
+            Corruption::CorruptFrame { frame, file, position } => {
                 // The position is a multiple of the block size; file numbers never reach 2^32.
                 (1, frame.0, (file.0 << 32) | (position / crate::format::BLOCK_BYTES))
             }
-            Damage::MissingFile { file } => (2, file.0, 0),
-            Damage::UnreadableHeader { file } => (3, file.0, 0),
-            Damage::CommitBeyondLog { commit, last } => (4, commit.0, last.0),
-            Damage::Gap { expected, found } => (5, expected.0, found.0),
-            Damage::FoundBefore => (6, 0, 0),
-            Damage::TruncatedFile { file } => (7, file.0, 0),
-            Damage::LostEnd { last, reached } => (8, last.0, reached.0),
-            Damage::CorruptRecord { file, position } => (9, file.0, position),
-            Damage::UnderRepair => (10, 0, 0),
-            Damage::Forgotten { acknowledged, last } => (11, acknowledged.0, last.0),
-            Damage::Diverged { term } => (12, term.0, 0),
-            Damage::DirectoryOffline => (13, 0, 0),
-            Damage::Unknown { code } => (code, 0, 0),
+            Corruption::MissingFile { file } => (2, file.0, 0),
+            Corruption::UnreadableHeader { file } => (3, file.0, 0),
+            Corruption::CommitBeyondLog { commit, last } => (4, commit.0, last.0),
+            Corruption::Gap { expected, found } => (5, expected.0, found.0),
+            Corruption::FoundBefore => (6, 0, 0),
+            Corruption::TruncatedFile { file } => (7, file.0, 0),
+            Corruption::LostEnd { last, reached } => (8, last.0, reached.0),
+            Corruption::CorruptRecord { file, position } => (9, file.0, position),
+            Corruption::UnderRepair => (10, 0, 0),
+            Corruption::Forgotten { acknowledged, last } => (11, acknowledged.0, last.0),
+            Corruption::Diverged { term } => (12, term.0, 0),
+            Corruption::DirectoryOffline => (13, 0, 0),
+            Corruption::Unknown { code } => (code, 0, 0),
         };
         fence_body(code, first, second)
     }
 
     /// `Ok(None)` is the operator's acceptance. `Err` if the body is too short.
-    pub(crate) fn decode(body: &[u8]) -> Result<Option<Damage>, ()> {
+    pub(crate) fn decode(body: &[u8]) -> Result<Option<Corruption>, ()> {
         if body.len() < FENCE_BYTES {
             return Err(());
         }
         let (code, first, second) = (u64_at(body, 0), u64_at(body, 8), u64_at(body, 16));
         Ok(Some(match code {
             0 => return Ok(None),
-            1 => Damage::CorruptFrame {
+            1 => Corruption::CorruptFrame {
                 frame: FrameNumber(first),
                 file: FileSequence(second >> 32),
                 position: (second & u64::from(u32::MAX)) * crate::format::BLOCK_BYTES,
             },
-            2 => Damage::MissingFile { file: FileSequence(first) },
-            3 => Damage::UnreadableHeader { file: FileSequence(first) },
-            4 => Damage::CommitBeyondLog { commit: Index(first), last: Index(second) },
-            5 => Damage::Gap { expected: Index(first), found: Index(second) },
-            6 => Damage::FoundBefore,
-            7 => Damage::TruncatedFile { file: FileSequence(first) },
-            8 => Damage::LostEnd { last: FrameNumber(first), reached: FrameNumber(second) },
-            9 => Damage::CorruptRecord { file: FileSequence(first), position: second },
-            10 => Damage::UnderRepair,
-            11 => Damage::Forgotten { acknowledged: Index(first), last: Index(second) },
-            12 => Damage::Diverged { term: Term(first) },
-            13 => Damage::DirectoryOffline,
-            code => Damage::Unknown { code },
+            2 => Corruption::MissingFile { file: FileSequence(first) },
+            3 => Corruption::UnreadableHeader { file: FileSequence(first) },
+            4 => Corruption::CommitBeyondLog { commit: Index(first), last: Index(second) },
+            5 => Corruption::Gap { expected: Index(first), found: Index(second) },
+            6 => Corruption::FoundBefore,
+            7 => Corruption::TruncatedFile { file: FileSequence(first) },
+            8 => Corruption::LostEnd { last: FrameNumber(first), reached: FrameNumber(second) },
+            9 => Corruption::CorruptRecord { file: FileSequence(first), position: second },
+            10 => Corruption::UnderRepair,
+            11 => Corruption::Forgotten { acknowledged: Index(first), last: Index(second) },
+            12 => Corruption::Diverged { term: Term(first) },
+            13 => Corruption::DirectoryOffline,
+            code => Corruption::Unknown { code },
         }))
     }
 }

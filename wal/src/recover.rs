@@ -3,7 +3,7 @@
 //! The steps are in this order, so that recovery can be interrupted at any point and repeated: read
 //! everything; make it durable (a killed process may have left it in a volatile cache, and the sync
 //! of its last frame may have failed); begin a new file whose header names the last frame, durably;
-//! write the fences of replicas that may have lost records, durably; rename damaged files; recycle
+//! write the fences of replicas that may have lost records, durably; rename corrupt files; recycle
 //! files while the log exceeds its budget. Nothing is appended to an old file. Spare files of
 //! another size than configured are removed. New files have the configured size, unless a live
 //! record needs larger ones.
@@ -26,7 +26,7 @@ use crate::histograms::WalHistograms;
 use crate::index::{Entry, LiveIndex, Marked, Replica};
 use crate::options::WalOptions;
 use crate::reached::{self, Mark};
-use crate::record::{Damage, Parts, RecordClass};
+use crate::record::{Corruption, Parts, RecordClass};
 use crate::replay::{self, FoundFile, Replayed, WalDirectory};
 use crate::types::{
     FileSequence, FrameNumber, HardState, Identity, Index, Location, Owner, Term, LOG_ITSELF,
@@ -40,7 +40,7 @@ pub struct Recovered {
     pub report: RecoveryReport,
 }
 
-/// A recovered replica. If `damaged` is set, the other fields contain only what could be read, and
+/// A recovered replica. If `corrupt` is set, the other fields contain only what could be read, and
 /// the replica must not vote, campaign or acknowledge.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecoveredReplica {
@@ -52,7 +52,7 @@ pub struct RecoveredReplica {
     pub entries: Vec<RecoveredEntry>,
     /// The replica was removed from this node; nothing else is set then.
     pub tombstone: bool,
-    pub damaged: Option<Damage>,
+    pub corrupt: Option<Corruption>,
 }
 
 /// An entry of the Raft log.
@@ -81,12 +81,12 @@ pub struct RecoveryReport {
     pub stopped: bool,
     /// The incomplete write at the end of the log, if there was one.
     pub torn: Option<BadFrame>,
-    /// Durable frames that are missing or damaged. This happens only if the hardware is faulty or
+    /// Durable frames that are missing or corrupt. This happens only if the hardware is faulty or
     /// files were changed.
-    pub damage: Vec<Damage>,
-    /// Damage that no start has handled yet ([`Wal::loss_is_settled`]): the lost frames may have
+    pub corruption: Vec<Corruption>,
+    /// Corruption that no start has handled yet ([`Wal::loss_is_settled`]): the lost frames may have
     /// contained a replica that the log does not know.
-    pub lost: Option<Damage>,
+    pub lost: Option<Corruption>,
     pub took: Duration,
 }
 
@@ -230,7 +230,7 @@ struct Target {
 
 impl Target {
     /// Files at the end without frames were only prepared. The new file replaces the first of them,
-    /// so that starts without traffic do not use up the budget. If a file is damaged, no file is
+    /// so that starts without traffic do not use up the budget. If a file is corrupt, no file is
     /// removed.
     fn choose(found: &WalDirectory, replayed: &Replayed) -> Target {
         let next = found.next_sequence();
@@ -240,7 +240,7 @@ impl Target {
         }
         let verdict = &replayed.verdict;
         let holds =
-            |place: &usize| verdict.frames[*place] > 0 || verdict.damaged_files.contains(place);
+            |place: &usize| verdict.frames[*place] > 0 || verdict.corrupt_files.contains(place);
         let keep = (0..all).rev().find(holds).map_or(0, |last| last + 1);
         let sequence = found.files.get(keep).map_or(next, |file| file.header.sequence);
         // A file that must be kept has the name of one that is removed.
@@ -305,7 +305,7 @@ fn no_room(bytes: u64, error: DiskError) -> WalError {
 }
 
 /// A fence to be written, and its owner.
-type Fences = Vec<(Owner, Damage)>;
+type Fences = Vec<(Owner, Corruption)>;
 
 pub(crate) fn describe(found: &WalDirectory, replayed: &Replayed) -> (Recovered, Fences) {
     let verdict = &replayed.verdict;
@@ -315,15 +315,15 @@ pub(crate) fn describe(found: &WalDirectory, replayed: &Replayed) -> (Recovered,
         replayed.index.replicas().into_iter().filter(|(owner, _)| **owner != LOG_ITSELF)
     {
         let recovered = describe_replica(replica);
-        if let (Some(damage), None) = (recovered.damaged, replica.fence) {
-            fences.push((*owner, damage));
+        if let (Some(corruption), None) = (recovered.corrupt, replica.fence) {
+            fences.push((*owner, corruption));
         }
         replicas.insert(*owner, recovered);
     }
     // In one frame with the others, so that this start remembers either all or nothing of the loss.
     let remembered = replayed.index.replica(LOG_ITSELF).is_some_and(|log| log.fence.is_some());
-    if let (Some(damage), false) = (replayed.lost(), remembered) {
-        fences.push((LOG_ITSELF, damage));
+    if let (Some(corruption), false) = (replayed.lost(), remembered) {
+        fences.push((LOG_ITSELF, corruption));
     }
     let report = RecoveryReport {
         fresh: found.files.is_empty() && found.unreadable.is_empty(),
@@ -333,7 +333,7 @@ pub(crate) fn describe(found: &WalDirectory, replayed: &Replayed) -> (Recovered,
         last_frame: verdict.last,
         stopped: verdict.stopped,
         torn: verdict.torn,
-        damage: verdict.damage.clone(),
+        corruption: verdict.corruption.clone(),
         lost: replayed.lost(),
         took: Duration::ZERO,
     };
@@ -354,9 +354,9 @@ fn describe_replica(replica: &Replica<Bytes>) -> RecoveredReplica {
         hard_state: HardState { commit: replica.commit(), ..state },
         membership: replica.membership.as_ref().map(mark),
         checkpoint: replica.checkpoint.as_ref().map(mark),
-        entries: replica.entries.iter().filter(|(_, entry)| !entry.damaged).map(entry).collect(),
+        entries: replica.entries.iter().filter(|(_, entry)| !entry.corrupt).map(entry).collect(),
         tombstone: replica.tombstone.is_some(),
-        damaged: replica.fence.map(|(damage, _)| damage).or_else(|| replica.damage()),
+        corrupt: replica.fence.map(|(corruption, _)| corruption).or_else(|| replica.corruption()),
     }
 }
 
@@ -383,10 +383,10 @@ fn build(
     let mut spares = found.spares.into_iter().map(|(name, _)| name);
     for (place, old) in found.files.into_iter().enumerate() {
         if old.header.sequence < current {
-            let damaged = replayed.verdict.damaged_files.contains(&place);
+            let corrupt = replayed.verdict.corrupt_files.contains(&place);
             let header = old.header;
             let replacement = files::is_kept(&old.name).then(|| spares.next()).flatten();
-            let old = LogFile { damaged, replacement, ..LogFile::new(old.name, header, old.file) };
+            let old = LogFile { corrupt, replacement, ..LogFile::new(old.name, header, old.file) };
             log_files.insert(header.sequence, old);
         }
     }
@@ -394,7 +394,7 @@ fn build(
     log_files.insert(current, file);
     let mut index: LiveIndex<()> = replayed.index.without_payloads();
     // Their fences are appended before any file can be removed.
-    index.drop_damaged();
+    index.drop_corrupt();
     let state = State {
         index,
         group_commit,
@@ -442,15 +442,15 @@ fn guarded<F: Future<Output = ()>>(core: &Core, task: F) -> impl Future<Output =
     }
 }
 
-/// Writes fences durably, then renames the damaged files.
+/// Writes fences durably, then renames the corrupt files.
 async fn settle(wal: &Wal, fences: Fences) -> Result<(), WalError> {
     let core = &wal.core;
-    for (owner, damage) in &fences {
+    for (owner, corruption) in &fences {
         if *owner != LOG_ITSELF {
-            // The report names the damage, and the caller the partitions.
-            tracing::debug!(%owner, %damage, "a replica may have lost records and is fenced");
+            // The report names the corruption, and the caller the partitions.
+            tracing::debug!(%owner, damage = %corruption, "a replica may have lost records and is fenced");
         }
-        core.put(&fence_parts(*owner, damage.encode()), RecordClass::Needed)?;
+        core.put(&fence_parts(*owner, corruption.encode()), RecordClass::Needed)?;
     }
     if !fences.is_empty() {
         let newest = core.state().group_commit.newest();

@@ -2,7 +2,7 @@
 //!
 //! The steps, each durable before the next: live records are appended to the log again (state from
 //! memory, bodies read back and checked); a frame states that the log does not need the file any
-//! more, so that its absence does not count as damage; readers finish; the file loses its name and
+//! more, so that its absence does not count as corruption; readers finish; the file loses its name and
 //! becomes a spare. There is one task per shard. It works when space is short, or when a file has
 //! few live records: otherwise one idle partition would keep half of the log in use.
 //!
@@ -38,7 +38,7 @@ use crate::files::{self, LogFile};
 use crate::format::{RecordHeader, RecordKind, BLOCK_BYTES};
 use crate::index::{log_bytes, Replica};
 use crate::options::{relocation_bytes, relocation_step_bytes, WalOptions};
-use crate::record::{Damage, Head, Parts, RecordClass};
+use crate::record::{Corruption, Head, Parts, RecordClass};
 use crate::types::{FileSequence, Index, Location, Owner, Term};
 
 pub(crate) async fn run(core: Rc<Core>) {
@@ -153,7 +153,7 @@ async fn relocate(core: &Rc<Core>, file: FileSequence) -> Result<(), WalError> {
             core.state().index.replica(owner).map(|replica| live_in(owner, replica, file));
         for record in records.unwrap_or_default() {
             match step.add(core, &log_file, record).await {
-                Err(WalError::Damaged(_)) => give_up(core, &record)?,
+                Err(WalError::Corrupt(_)) => give_up(core, &record)?,
                 added => added?,
             }
             if step.bytes >= relocation_step_bytes(&core.options) {
@@ -165,15 +165,15 @@ async fn relocate(core: &Rc<Core>, file: FileSequence) -> Result<(), WalError> {
     step.restate(core).await
 }
 
-/// A damaged record cannot be relocated, so its replica is fenced before the file is removed.
+/// A corrupt record cannot be relocated, so its replica is fenced before the file is removed.
 fn give_up(core: &Core, record: &Live) -> Result<(), WalError> {
     let Live { owner, location: Location { file, position, .. }, .. } = *record;
     if core.state().index.is_live(&record.header(), record.location) {
-        let damage = Damage::CorruptRecord { file, position };
-        tracing::error!(shard = core.shard.id().0, %owner, %damage, "a replica has a damaged \
+        let corruption = Corruption::CorruptRecord { file, position };
+        tracing::error!(shard = core.shard.id().0, %owner, damage = %corruption, "a replica has a damaged \
                                                                      record and is fenced");
-        core.fence_running(owner, damage)?;
-        core.state_mut().files.get_mut(&file).expect("it is being relocated").damaged = true;
+        core.fence_running(owner, corruption)?;
+        core.state_mut().files.get_mut(&file).expect("it is being relocated").corrupt = true;
     }
     Ok(())
 }
@@ -240,15 +240,21 @@ pub(crate) fn live_of<P>(owner: Owner, replica: &Replica<P>) -> Vec<Live> {
             live.push(at(kind, mark.index, mark.term, mark.location, Head::default()));
         }
     }
-    for (index, entry) in replica.entries.iter().filter(|(_, entry)| !entry.damaged) {
+    for (index, entry) in replica.entries.iter().filter(|(_, entry)| !entry.corrupt) {
         let kind = if entry.pointer { RecordKind::Pointer } else { RecordKind::Relocated };
         live.push(at(kind, index, entry.term, entry.location, Head::default()));
     }
     if let Some(location) = replica.tombstone {
         live.push(at(RecordKind::Tombstone, Index(0), Term(0), location, Head::default()));
     }
-    if let Some((damage, location)) = replica.fence {
-        live.push(at(RecordKind::Fence, Index(0), Term(0), location, Damage::encode(&damage)));
+    if let Some((corruption, location)) = replica.fence {
+        live.push(at(
+            RecordKind::Fence,
+            Index(0),
+            Term(0),
+            location,
+            Corruption::encode(&corruption),
+        ));
     }
     live
 }
@@ -314,7 +320,7 @@ async fn retire(core: &Rc<Core>, sequence: FileSequence) -> Result<(), WalError>
         assert!(sequence < state.oldest_declared, "its absence is declared first");
         let relocated = state.index.live_bytes(sequence) == 0;
         let skipped = core.is_mutated(Mutation::RecycleWithoutRelocation);
-        assert!(relocated || skipped || file.damaged, "a file with live records stays");
+        assert!(relocated || skipped || file.corrupt, "a file with live records stays");
     }
     file.readers.close().await;
     drop(file);
@@ -343,7 +349,7 @@ async fn retire(core: &Rc<Core>, sequence: FileSequence) -> Result<(), WalError>
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Spare,
-    /// The file is damaged; it is kept for the operator.
+    /// The file is corrupt; it is kept for the operator.
     PutAside,
     Remove,
 }
@@ -356,7 +362,7 @@ fn fate(core: &Core, state: &State, file: &LogFile) -> Fate {
     let fits =
         file.header.file_bytes == core.options.file_bytes && fits_spare(state, &core.options);
     let is_kept = files::is_kept(&file.name) && !core.shard.is_mutated(Mutation::RecycleKept);
-    match (file.damaged, fits && !is_kept) {
+    match (file.corrupt, fits && !is_kept) {
         (true, _) => Fate::PutAside,
         (false, true) => Fate::Spare,
         (false, false) => Fate::Remove,

@@ -1,7 +1,7 @@
 //! The log of a stopped broker as an operator's repair sees it: what is left of each replica.
 //!
 //! Reads only, and judges like a start. The repair then opens the log, puts entries into it with
-//! [`crate::Wal::restate`] and ends with [`crate::Wal::accept_damage`]. On the shard that calls it,
+//! [`crate::Wal::restate`] and ends with [`crate::Wal::accept_corruption`]. On the shard that calls it,
 //! with nobody else in the directory.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use rt::{Dir, FileOptions, Shard};
 use crate::error::WalError;
 use crate::index::Replica;
 use crate::read_cache;
-use crate::record::Damage;
+use crate::record::Corruption;
 use crate::recover::{self, RecoveredEntry, RecoveredReplica};
 use crate::replay::{self, WalDirectory};
 use crate::types::{Identity, Index, Owner};
@@ -23,7 +23,7 @@ pub struct StoppedLog {
     found: WalDirectory,
     pub replicas: BTreeMap<Owner, SurvivingReplica>,
     /// See [`crate::RecoveryReport::lost`].
-    pub lost: Option<Damage>,
+    pub lost: Option<Corruption>,
 }
 
 /// One replica as a start would find it.
@@ -76,15 +76,15 @@ impl StoppedLog {
 
 fn is_end_in_doubt(replica: &Replica<Bytes>) -> bool {
     let last = replica.last_index();
-    let last_is_damaged = replica.entries.last().is_some_and(|(_, last)| last.damaged);
-    // The damaged frames are gone, and what they told of a fenced replica with them.
-    let fence = replica.fence.filter(|(damage, _)| *damage != Damage::UnderRepair);
+    let last_is_corrupt = replica.entries.last().is_some_and(|(_, last)| last.corrupt);
+    // The corrupt frames are gone, and what they told of a fenced replica with them.
+    let fence = replica.fence.filter(|(corruption, _)| *corruption != Corruption::UnderRepair);
     let forgotten = fence.is_some() && replica.lost.is_none();
     let missing = replica.lost.is_some_and(|lost| {
         // A checkpoint that is lost may have passed entries that are gone since.
         lost.entries > last || (lost.checkpoint && replica.entries.is_empty())
     });
-    last_is_damaged || missing || Some(replica.commit()) > last || forgotten
+    last_is_corrupt || missing || Some(replica.commit()) > last || forgotten
 }
 
 fn are_entries_in_doubt(replica: &Replica<Bytes>) -> bool {
@@ -92,6 +92,6 @@ fn are_entries_in_doubt(replica: &Replica<Bytes>) -> bool {
     let first = replica.checkpoint.as_ref().map(|mark| mark.index);
     let indexes = || first.into_iter().chain(replica.entries.indexes());
     let whole = indexes().zip(indexes().skip(1)).all(follow)
-        && replica.entries.values().all(|entry| !entry.damaged);
+        && replica.entries.values().all(|entry| !entry.corrupt);
     !whole || is_end_in_doubt(replica) || replica.lost.is_some_and(|lost| lost.checkpoint)
 }

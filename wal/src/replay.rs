@@ -1,5 +1,5 @@
 //! Replays a directory of log files: opens them, scans them, and builds the index. The intact parts of
-//! damaged frames are salvaged, so that as few replicas as possible are affected.
+//! corrupt frames are salvaged, so that as few replicas as possible are affected.
 //!
 //! It only reads; recovery ([`crate::recover`]) decides what to write. The layout change and the
 //! offline reader use it too. A read error is returned and never counts as the end of the log.
@@ -15,11 +15,11 @@ use crate::frame_scan::{LostFrames, Scan, ScannedFrame, Step, Stretch, Verdict};
 use crate::index::LiveIndex;
 use crate::progress::ReplayProgress;
 use crate::reached::{self, Reached};
-use crate::record::Damage;
+use crate::record::Corruption;
 use crate::salvage::{Salvage, Salvaged};
 use crate::types::{FileSequence, FrameNumber, Identity, Location, LOG_ITSELF};
 
-/// The size of the reads when damaged frames are salvaged.
+/// The size of the reads when corrupt frames are salvaged.
 const SALVAGE_BYTES: u64 = 16 << 20;
 /// If the number of the first lost frame is unknown, this many frames before the last one are
 /// searched.
@@ -51,7 +51,7 @@ pub(crate) struct Unreadable {
 pub(crate) struct WalDirectory {
     /// In ascending order.
     pub files: Vec<FoundFile>,
-    /// Log files whose header is damaged and has no intact copy.
+    /// Log files whose header is corrupt and has no intact copy.
     pub unreadable: Vec<Unreadable>,
     pub spares: Vec<(String, u64)>,
     pub unfinished: Vec<String>,
@@ -80,9 +80,9 @@ pub(crate) struct Replayed {
 impl Replayed {
     /// Why the log may have contained a replica that it does not know any more; until a start has
     /// handled that ([`crate::Wal::loss_is_settled`]).
-    pub(crate) fn lost(&self) -> Option<Damage> {
+    pub(crate) fn lost(&self) -> Option<Corruption> {
         let log = self.index.replica(LOG_ITSELF)?;
-        log.fence.map(|(damage, _)| damage).or_else(|| log.damage())
+        log.fence.map(|(corruption, _)| corruption).or_else(|| log.corruption())
     }
 }
 
@@ -120,7 +120,7 @@ pub(crate) async fn find(
             Err(WalError::Lost { directory, reached: frame })
         }
         // The file is created atomically, so no interrupted first start leaves this.
-        reached::DurableEnd::Damaged => Err(WalError::Emptied { directory }),
+        reached::DurableEnd::Corrupt => Err(WalError::Emptied { directory }),
         _ => Ok(found),
     }
 }
@@ -165,7 +165,7 @@ fn header_by_mark(reached: &reached::DurableEnd, unreadable: &Unreadable) -> Opt
     (sequence == unreadable.sequence && sequence > FileSequence(0)).then_some(header)
 }
 
-/// The header of the next file contains a copy of a damaged header; for the current file, `reached`
+/// The header of the next file contains a copy of a corrupt header; for the current file, `reached`
 /// does.
 fn restore_headers(found: &mut WalDirectory) {
     for unreadable in std::mem::take(&mut found.unreadable) {
@@ -239,7 +239,7 @@ async fn salvage(
         let file = &files[stretch.file];
         let mut at = stretch.from;
         while at < stretch.to {
-            // A record that begins in one read and ends in the next one counts as damaged.
+            // A record that begins in one read and ends in the next one counts as corrupt.
             let length = (stretch.to - at).min(SALVAGE_BYTES);
             let bytes = file.file.read_at(at, length as usize).await?;
             let numbers = first..=last;
@@ -258,7 +258,7 @@ pub(crate) async fn replay(shard: &Shard, found: &WalDirectory) -> Result<Replay
     match first.filter(|first| replayed.verdict.oldest_file < *first) {
         // The last frame states that the log needs older files.
         Some(first) => {
-            let missing = Damage::MissingFile { file: first.previous() };
+            let missing = Corruption::MissingFile { file: first.previous() };
             replay_from(shard, found, Some(missing)).await
         }
         None => Ok(replayed),
@@ -268,7 +268,7 @@ pub(crate) async fn replay(shard: &Shard, found: &WalDirectory) -> Result<Replay
 async fn replay_from(
     shard: &Shard,
     found: &WalDirectory,
-    beginning: Option<Damage>,
+    beginning: Option<Corruption>,
 ) -> Result<Replayed, WalError> {
     let mut builder = Builder::default();
     if let Some(missing) = beginning {
@@ -276,16 +276,18 @@ async fn replay_from(
     }
     let mut verdict = scan(shard, &found.files, |met| builder.meet(met)).await?;
     builder.settle();
-    verdict.damage.extend(beginning);
+    verdict.corruption.extend(beginning);
     let used = found.unreadable.iter().filter(|file| file.used);
-    verdict.damage.extend(used.map(|file| Damage::UnreadableHeader { file: file.sequence }));
+    verdict
+        .corruption
+        .extend(used.map(|file| Corruption::UnreadableHeader { file: file.sequence }));
     if let Some(lost) = lost_end(found, &verdict) {
         let salvaged = salvage(shard, &found.files, &lost).await?;
-        verdict.damage.push(lost.damage);
-        verdict.damaged_files.push(verdict.end.0);
+        verdict.corruption.push(lost.corruption);
+        verdict.corrupt_files.push(verdict.end.0);
         for record in &salvaged.records {
             let file = |file: &FoundFile| file.header.sequence == record.location.file;
-            verdict.damaged_files.extend(found.files.iter().position(file));
+            verdict.corrupt_files.extend(found.files.iter().position(file));
         }
         verdict.last = lost.last;
         builder.meet(Met::Lost(lost, salvaged));
@@ -309,8 +311,8 @@ fn lost_end(found: &WalDirectory, verdict: &Verdict) -> Option<LostFrames> {
         // Only `reached` can show that no start has followed a stop.
         None => lost_place(found, verdict.end).or_else(|| emptied_file(found, verdict)),
     };
-    let by_end = reached.map(|reached| Damage::LostEnd { last, reached });
-    let damage = gone.or(by_end)?;
+    let by_end = reached.map(|reached| Corruption::LostEnd { last, reached });
+    let corruption = gone.or(by_end)?;
     // New frames must follow all that a header knows of.
     let known = found.files.iter().filter_map(|file| file.header.base).fold(last, Ord::max);
     let stretch = |(file, of): (usize, &FoundFile)| Stretch {
@@ -326,44 +328,44 @@ fn lost_end(found: &WalDirectory, verdict: &Verdict) -> Option<LostFrames> {
         first: Some(last.next()),
         last: reached.unwrap_or(known.next()),
         stretches: stretches.filter(|part| part.from < part.to).collect(),
-        damage,
+        corruption,
     })
 }
 
 /// A file after the last frame that may have been in use. Only `reached` could prove that it was
 /// merely prepared, so this is for a log without a readable one.
-fn emptied_file(found: &WalDirectory, verdict: &Verdict) -> Option<Damage> {
+fn emptied_file(found: &WalDirectory, verdict: &Verdict) -> Option<Corruption> {
     let last_used = verdict.frames.iter().rposition(|frames| *frames > 0);
     let last_sequence = last_used.map(|place| found.files[place].header.sequence);
     if let Some(file) = found.unreadable.iter().find(|file| Some(file.sequence) > last_sequence) {
-        return Some(Damage::UnreadableHeader { file: file.sequence });
+        return Some(Corruption::UnreadableHeader { file: file.sequence });
     }
     // A file that a start has begun has a base, and takes that start's first frame.
     let mut later = found.files.iter().skip(last_used.map_or(0, |place| place + 1));
     let emptied = later.find(|file| last_used.is_none() || file.header.base.is_some())?;
-    Some(Damage::TruncatedFile { file: emptied.header.sequence })
+    Some(Corruption::TruncatedFile { file: emptied.header.sequence })
 }
 
 /// Why the next frame may have been in a place that cannot be read: the file is truncated or
-/// missing, or its header is damaged.
-fn lost_place(found: &WalDirectory, end: (usize, u64)) -> Option<Damage> {
+/// missing, or its header is corrupt.
+fn lost_place(found: &WalDirectory, end: (usize, u64)) -> Option<Corruption> {
     let last = found.files.get(end.0).map(|file| file.header.sequence).unwrap_or_default();
     for (place, file) in found.files.iter().enumerate().skip(end.0) {
         let next = if place == end.0 { end.1 } else { BLOCK_BYTES } + BLOCK_BYTES;
         if file.length < next && next <= file.header.file_bytes {
-            return Some(Damage::TruncatedFile { file: file.header.sequence });
+            return Some(Corruption::TruncatedFile { file: file.header.sequence });
         }
     }
     // A file that has lost its first frame cannot show whether it had one.
     let used =
         |file: &&Unreadable| (file.used || file.length < 2 * BLOCK_BYTES) && file.sequence > last;
     if let Some(file) = found.unreadable.iter().find(used) {
-        return Some(Damage::UnreadableHeader { file: file.sequence });
+        return Some(Corruption::UnreadableHeader { file: file.sequence });
     }
     // Files are prepared one after the other, each durably.
     let there = found.files.iter().map(|file| file.header.sequence);
     let there: Vec<_> = there.chain(found.unreadable.iter().map(|file| file.sequence)).collect();
     let newest = there.iter().max().copied().unwrap_or_default();
     let mut behind = (last.0 + 1..newest.0).map(FileSequence);
-    behind.find(|file| !there.contains(file)).map(|file| Damage::MissingFile { file })
+    behind.find(|file| !there.contains(file)).map(|file| Corruption::MissingFile { file })
 }

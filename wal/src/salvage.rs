@@ -1,7 +1,7 @@
-//! Salvages records from damaged frames.
+//! Salvages records from corrupt frames.
 //!
 //! Each frame header and record header has its own checksum, so an intact record header identifies
-//! its owner and the place of the next header. After a damaged header, every possible position is
+//! its owner and the place of the next header. After a corrupt header, every possible position is
 //! tried. A frame is complete if its header is intact and the salvaged records fill it; otherwise a
 //! later inventory shows what is missing. Pure.
 
@@ -16,16 +16,16 @@ use crate::format::{
 };
 use crate::types::{FrameNumber, Location};
 
-/// If the header of a frame is damaged, this many frame numbers are tried.
+/// If the header of a frame is corrupt, this many frame numbers are tried.
 const NUMBERS_MAX: u64 = 64;
 
-/// A record of a damaged frame.
+/// A record of a corrupt frame.
 #[derive(Debug, Clone)]
 pub(crate) struct SalvagedRecord {
     pub frame: FrameNumber,
     pub header: RecordHeader,
     pub location: Location,
-    /// The body; `None` if it is damaged.
+    /// The body; `None` if it is corrupt.
     pub body: Option<Bytes>,
 }
 

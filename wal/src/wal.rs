@@ -16,7 +16,7 @@ use crate::format::RecordKind;
 use crate::histograms::WalHistograms;
 use crate::options::WalOptions;
 use crate::record::{
-    acceptance, Damage, Head, Parts, PayloadDurable, RecordClass, RecordRef, Tail,
+    acceptance, Corruption, Head, Parts, PayloadDurable, RecordClass, RecordRef, Tail,
 };
 use crate::recover::{self, Recovered};
 use crate::recycle;
@@ -40,7 +40,7 @@ pub enum Pressure {
 #[derive(Clone)]
 pub struct Wal {
     pub(crate) core: Rc<Core>,
-    /// Damaged files; recovery renames them.
+    /// Corrupt files; recovery renames them.
     pub(crate) unreadable: Rc<[String]>,
 }
 
@@ -142,9 +142,9 @@ impl Wal {
         }
     }
 
-    /// Waits for the next replica that is fenced while it runs, because a damaged record could not be
+    /// Waits for the next replica that is fenced while it runs, because a corrupt record could not be
     /// relocated, or because of [`Wal::fence_running`]. There must be only one consumer.
-    pub async fn next_fenced(&self) -> (Owner, Damage) {
+    pub async fn next_fenced(&self) -> (Owner, Corruption) {
         loop {
             if let Some(fenced) = self.core.state_mut().fenced.pop_front() {
                 return fenced;
@@ -214,7 +214,7 @@ impl Wal {
     }
 
     /// Reads the body of a live entry. `None` if it is not live; [`WalError::Gone`] if it was
-    /// damaged when its file was recycled.
+    /// corrupt when its file was recycled.
     pub async fn read_entry(&self, owner: Owner, index: Index) -> Result<Option<Bytes>, WalError> {
         let mut gone_from = None;
         while let Some(location) = self.locate(owner, index) {
@@ -226,9 +226,9 @@ impl Wal {
                 {
                     return Err(WalError::Disk(error));
                 }
-                Err(damaged @ (WalError::Damaged(_) | WalError::Disk(_))) => {
+                Err(corrupt @ (WalError::Corrupt(_) | WalError::Disk(_))) => {
                     self.core.unreadable.borrow_mut().insert(owner, index);
-                    return Err(damaged);
+                    return Err(corrupt);
                 }
                 body => return body.map(Some),
             }
@@ -236,7 +236,7 @@ impl Wal {
         Ok(None)
     }
 
-    /// The replicas of which [`Wal::read_entry`] has found a damaged or unreadable entry since the last call.
+    /// The replicas of which [`Wal::read_entry`] has found a corrupt or unreadable entry since the last call.
     pub fn take_unreadable(&self) -> Vec<(Owner, Index)> {
         self.core.unreadable.take().into_iter().collect()
     }
@@ -277,9 +277,10 @@ impl Wal {
     /// lowered to its last entry, and it begins `term`, or its own if that is later, without a vote.
     /// The fence is gone when the returned frame is durable. The running replica does not change: it
     /// must be opened again, from a new recovery.
-    pub fn accept_damage(&self, owner: Owner, term: Term) -> Result<Placed, WalError> {
-        let damage = self.core.state().index.replica(owner).and_then(|replica| replica.damage());
-        if let Some(Damage::Gap { expected, .. }) = damage {
+    pub fn accept_corruption(&self, owner: Owner, term: Term) -> Result<Placed, WalError> {
+        let corruption =
+            self.core.state().index.replica(owner).and_then(|replica| replica.corruption());
+        if let Some(Corruption::Gap { expected, .. }) = corruption {
             let cut = RecordRef::Truncate { owner, from: expected, term: Term(0) };
             self.core.put(&cut.parts(), RecordClass::Needed)?;
         }
@@ -295,14 +296,14 @@ impl Wal {
     }
 
     /// Fences a replica for a reason that the layer above has found.
-    pub fn fence(&self, owner: Owner, damage: Damage) -> Result<Placed, WalError> {
-        self.core.put(&recover::fence_parts(owner, damage.encode()), RecordClass::Needed)
+    pub fn fence(&self, owner: Owner, corruption: Corruption) -> Result<Placed, WalError> {
+        self.core.put(&recover::fence_parts(owner, corruption.encode()), RecordClass::Needed)
     }
 
     /// Fences a running replica for a reason that the layer above has found, and reports it as
     /// [`Wal::next_fenced`] does.
-    pub fn fence_running(&self, owner: Owner, damage: Damage) -> Result<Placed, WalError> {
-        self.core.fence_running(owner, damage)
+    pub fn fence_running(&self, owner: Owner, corruption: Corruption) -> Result<Placed, WalError> {
+        self.core.fence_running(owner, corruption)
     }
 
     /// Records that all replicas affected by [`crate::RecoveryReport::lost`] are fenced: from now

@@ -65,10 +65,10 @@ impl Port {
         ];
         let (keystore, trusted) = (stores.keystore()?, stores.authorities()?);
         let (revocations, unread) = stores.revocations()?;
-        // A start has no earlier revocations to keep, so it would admit those in the damaged part.
-        let damaged = unread.iter().find(|it| it.doubt == Doubt::Damaged);
-        if let Some((path, damaged)) = stores.revocations.as_ref().zip(damaged) {
-            return Err(at(path, damaged));
+        // A start has no earlier revocations to keep, so it would admit those in the corrupt part.
+        let corrupt = unread.iter().find(|it| it.doubt == Doubt::Corrupt);
+        if let Some((path, corrupt)) = stores.revocations.as_ref().zip(corrupt) {
+            return Err(at(path, corrupt));
         }
         let loaded = Loaded { keystore, trusted, revocations, unread };
         let own = stores.certificates.clone();

@@ -69,8 +69,8 @@ impl Stores {
         let trusted = opened.map_err(|error| {
             with_advice(at(path, &error), is_locked(&error), "ssl_truststore_password_file")
         })?;
-        match trusted.unread().iter().find(|it| it.doubt == Doubt::Damaged) {
-            Some(damaged) => Err(at(path, damaged)),
+        match trusted.unread().iter().find(|it| it.doubt == Doubt::Corrupt) {
+            Some(corrupt) => Err(at(path, corrupt)),
             None => Ok(Some(trusted)),
         }
     }

@@ -90,7 +90,7 @@ fn conversation() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn damaged_datagrams_do_no_harm() {
+fn corrupt_datagrams_do_no_harm() {
     let sent = conversation();
     let kinds = sent.len();
     assert!(kinds > 50, "{kinds} datagrams");

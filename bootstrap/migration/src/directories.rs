@@ -138,7 +138,7 @@ async fn convert_files(old: &Dir, new: &Dir) -> io::Result<BTreeMap<Offset, Inde
         let Some((base, kind)) = segment_file(name) else { continue };
         if kind == "map" {
             let crc = first_crc(old, &format!("{base}.log")).await?;
-            // A damaged map is kept as it is, and is as damaged for today's code.
+            // A corrupt map is kept as it is, and is as corrupt for today's code.
             if let Ok((map, identity)) = map::decode(&old.read(name).await?, crc) {
                 new.replace(name, &map.encode(&identity)).await?;
                 first_indexes.insert(map.base_offset, map.first_index);

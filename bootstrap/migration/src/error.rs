@@ -25,12 +25,12 @@ pub enum MigrationError {
 }
 
 impl Cause {
-    pub(crate) fn log_damaged(shard: ShardId, what: String) -> Cause {
+    pub(crate) fn log_corrupt(shard: ShardId, what: String) -> Cause {
         match shard {
             META_SHARD => {
-                Cause::MetadataDamaged(format!("in the write-ahead log of shard 0: {what}"))
+                Cause::MetadataCorrupt(format!("in the write-ahead log of shard 0: {what}"))
             }
-            _ => Cause::LogDamaged { shard, what },
+            _ => Cause::LogCorrupt { shard, what },
         }
     }
 }
@@ -65,12 +65,12 @@ pub enum Cause {
         "the write-ahead log of shard {shard} is damaged ({what}); restore the directory from a backup, or \
          start the old release once, which takes the partitions of this shard offline, and then this one"
     )]
-    LogDamaged { shard: ShardId, what: String },
+    LogCorrupt { shard: ShardId, what: String },
     /// The old release does not start either.
     #[error(
         "the metadata is damaged ({0}), so no release opens the directory; restore it from a backup"
     )]
-    MetadataDamaged(String),
+    MetadataCorrupt(String),
     #[error("{0} is malformed: {1}; restore the directory from a backup")]
     Malformed(String, Malformed),
     #[error(

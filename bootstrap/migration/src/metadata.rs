@@ -39,34 +39,34 @@ pub(crate) async fn convert(
     logs: &[OldLog],
     node: Node,
 ) -> Result<Option<Metadata>, Cause> {
-    let damaged = |what: &dyn std::fmt::Display| Cause::MetadataDamaged(what.to_string());
+    let corrupt = |what: &dyn std::fmt::Display| Cause::MetadataCorrupt(what.to_string());
     let Some(replica) = logs[0].replicas.get(&META_OWNER) else {
         let is_empty = !node.is_founded && logs.iter().all(|log| log.replicas.is_empty());
-        return if is_empty { Ok(None) } else { Err(damaged(&"its log is missing")) };
+        return if is_empty { Ok(None) } else { Err(corrupt(&"its log is missing")) };
     };
     let mark = replica.checkpoint.as_ref().filter(|_| replica.fence.is_none());
-    let mark = mark.ok_or_else(|| damaged(&"its log has lost records"))?;
-    let checkpoint = Checkpoint::decode(mark).map_err(|error| damaged(&error))?;
+    let mark = mark.ok_or_else(|| corrupt(&"its log has lost records"))?;
+    let checkpoint = Checkpoint::decode(mark).map_err(|error| corrupt(&error))?;
     let mut state = State::new();
     if !checkpoint.application.is_empty() {
         let name = String::from_utf8_lossy(&checkpoint.application);
         let old = data.open_subdir(DIRECTORY).await?.read(&name).await?;
         let new =
-            snapshot(&old, node.member).map_err(|error| damaged(&format!("{name}: {error}")))?;
-        state = State::restore(&new).map_err(|error| damaged(&error))?;
+            snapshot(&old, node.member).map_err(|error| corrupt(&format!("{name}: {error}")))?;
+        state = State::restore(&new).map_err(|error| corrupt(&error))?;
     }
     let (known, mut bodies, mut last) = (state.image(), logs[0].bodies(), mark.index);
     for (index, entry) in &replica.entries {
         last = *index;
         let applied = apply(&mut state, &bodies.read(entry).await?, node.member);
-        applied.map_err(|error| damaged(&format!("entry {index}: {error}")))?;
+        applied.map_err(|error| corrupt(&format!("entry {index}: {error}")))?;
     }
     let replicas = || logs.iter().flat_map(|log| &log.replicas);
     let image = state.image();
     let is_unknown =
         |owner: wal::Owner| owner != META_OWNER && !image.has_given_replica(owner.replica);
     if let Some((owner, _)) = replicas().find(|(owner, _)| is_unknown(**owner)) {
-        return Err(damaged(&format!("it does not know {owner}")));
+        return Err(corrupt(&format!("it does not know {owner}")));
     }
     // Each start has begun a term in every group, so no deleted group had a higher one than `__meta`.
     let term = replica.term().max(checkpoint.hard_state.term);

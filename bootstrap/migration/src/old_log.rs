@@ -1,7 +1,7 @@
 //! Reads a write-ahead log of format 1, and finds its live records.
 //!
 //! It only reads. It comes to the result of the old release's recovery, but it gives up where that one
-//! would have found new damage and fenced replicas. Fences that exist already are kept.
+//! would have found new corruption and fenced replicas. Fences that exist already are kept.
 
 mod frames;
 mod replica;
@@ -86,8 +86,8 @@ impl OldLog {
         if reached > last {
             faults.push((u64::MAX, format!("it ends at frame {last}, but had reached {reached}")));
         }
-        // The start that opened such a file has handled the damage before it.
-        let handled = log.files.iter().rev().find(|file| file.header.is_after_damage);
+        // The start that opened such a file has handled the corruption before it.
+        let handled = log.files.iter().rev().find(|file| file.header.is_after_corruption);
         let handled = handled.map_or(0, |file| file.header.sequence);
         let mut new = faults.into_iter().filter(|(file, _)| *file >= handled).map(|(_, what)| what);
         let is_unsettled = log.replicas.remove(&LOG_ITSELF).is_some_and(|it| it.fence.is_some());
@@ -96,7 +96,7 @@ impl OldLog {
             log.replicas.iter().find(|(_, replica)| replica.fence.is_none() && !replica.is_whole());
         let gap = gap.map(|(owner, _)| format!("entries of {owner} are missing"));
         match new.next().or(unsettled).or(gap) {
-            Some(what) => Err(Cause::log_damaged(shard, what)),
+            Some(what) => Err(Cause::log_corrupt(shard, what)),
             None => Ok(log),
         }
     }
@@ -152,9 +152,9 @@ impl OldLog {
                     .extend((base > last.unwrap_or(0)).then(|| (ends_in, lost(last.unwrap_or(0)))));
                 (last, ends_in) = (last.max(Some(base)), header.sequence);
             }
-            if header.is_after_damage {
+            if header.is_after_corruption {
                 self.replicas.entry(LOG_ITSELF).or_default();
-                self.replicas.values_mut().for_each(OldReplica::fence_for_earlier_damage);
+                self.replicas.values_mut().for_each(OldReplica::fence_for_earlier_corruption);
             }
             // A later start has declared the frames above its base void.
             let void_above = self.files[place + 1..].iter().find_map(|later| later.header.base);
@@ -211,7 +211,7 @@ impl Bodies<'_> {
         let body = file.read_at(entry.position, entry.length).await?;
         if body.len() != entry.length || crc32c::crc32c(&body) != entry.crc {
             let what = format!("{name} has changed at position {}", entry.position);
-            return Err(Cause::log_damaged(self.log.shard, what));
+            return Err(Cause::log_corrupt(self.log.shard, what));
         }
         Ok(body)
     }

@@ -58,7 +58,7 @@ impl Codec {
 pub enum CompressError {
     /// The codec cannot decode the bytes.
     #[error("the compressed records are damaged")]
-    Damaged,
+    Corrupt,
     /// The output exceeds the limit.
     #[error("the records decompress to more than {limit_bytes} bytes")]
     TooLarge { limit_bytes: usize },
@@ -282,7 +282,7 @@ mod tests {
         assert_eq!(decompress(Codec::Snappy, &compressed, 1000), Ok(vec![7; 1000]));
         // Six bytes that claim to decompress to 200 MiB.
         let lie = [0x80, 0x80, 0x80, 0x64, 0x00, 0x01];
-        assert_eq!(decompress(Codec::Snappy, &lie, 1 << 30), Err(CompressError::Damaged));
+        assert_eq!(decompress(Codec::Snappy, &lie, 1 << 30), Err(CompressError::Corrupt));
     }
 
     #[test]

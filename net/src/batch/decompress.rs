@@ -49,14 +49,14 @@ impl<'a> Decompression<'a> {
         input: &'a [u8],
         limit_bytes: usize,
     ) -> Result<Decompression<'a>, CompressError> {
-        let damaged = |_| CompressError::Damaged;
+        let corrupt = |_| CompressError::Corrupt;
         let from = match codec {
             Codec::None => Decoder::Plain(input),
             Codec::Gzip => Decoder::Gzip(Box::new(flate2::read::MultiGzDecoder::new(input))),
             Codec::Snappy => Decoder::Snappy(Snappy::new(input)?),
-            Codec::Lz4 => Decoder::Lz4(Some(lz4::Decoder::new(input).map_err(damaged)?)),
+            Codec::Lz4 => Decoder::Lz4(Some(lz4::Decoder::new(input).map_err(corrupt)?)),
             Codec::Zstd => {
-                Decoder::Zstd(zstd::stream::read::Decoder::with_buffer(input).map_err(damaged)?)
+                Decoder::Zstd(zstd::stream::read::Decoder::with_buffer(input).map_err(corrupt)?)
             }
         };
         Ok(Decompression { from, left_bytes: limit_bytes, limit_bytes })
@@ -84,7 +84,7 @@ impl<'a> Decompression<'a> {
             Decoder::Zstd(from) => from.read(out),
             Decoder::Snappy(from) => return from.read(out, self.left_bytes, self.limit_bytes),
         };
-        read.map_err(|_| CompressError::Damaged)
+        read.map_err(|_| CompressError::Corrupt)
     }
 }
 
@@ -153,9 +153,9 @@ impl<'a> Snappy<'a> {
     fn new(input: &'a [u8]) -> Result<Snappy<'a>, CompressError> {
         let is_framed = input.starts_with(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]);
         let rest = match is_framed {
-            true => input.get(XERIAL_HEADER.len()..).ok_or(CompressError::Damaged)?,
+            true => input.get(XERIAL_HEADER.len()..).ok_or(CompressError::Corrupt)?,
             // An empty input is not a block.
-            false if input.is_empty() => return Err(CompressError::Damaged),
+            false if input.is_empty() => return Err(CompressError::Corrupt),
             false => input,
         };
         Ok(Snappy { rest, is_framed, block: Vec::new(), position: 0 })
@@ -184,9 +184,9 @@ impl<'a> Snappy<'a> {
         if !self.is_framed {
             return Ok(std::mem::take(&mut self.rest));
         }
-        let (length, after) = self.rest.split_first_chunk::<4>().ok_or(CompressError::Damaged)?;
+        let (length, after) = self.rest.split_first_chunk::<4>().ok_or(CompressError::Corrupt)?;
         let length = u32::from_be_bytes(*length) as usize;
-        let (block, after) = after.split_at_checked(length).ok_or(CompressError::Damaged)?;
+        let (block, after) = after.split_at_checked(length).ok_or(CompressError::Corrupt)?;
         self.rest = after;
         Ok(block)
     }
@@ -197,18 +197,18 @@ impl<'a> Snappy<'a> {
         left_bytes: usize,
         limit_bytes: usize,
     ) -> Result<(), CompressError> {
-        let length = snap::raw::decompress_len(compressed).map_err(|_| CompressError::Damaged)?;
+        let length = snap::raw::decompress_len(compressed).map_err(|_| CompressError::Corrupt)?;
         if length > left_bytes {
             return Err(CompressError::TooLarge { limit_bytes });
         }
         if length > compressed.len().saturating_mul(SNAPPY_RATIO_MAX) {
-            return Err(CompressError::Damaged);
+            return Err(CompressError::Corrupt);
         }
         self.position = 0;
         self.block.resize(length, 0);
         match snap::raw::Decoder::new().decompress(compressed, &mut self.block) {
             Ok(written) if written == length => Ok(()),
-            _ => Err(CompressError::Damaged),
+            _ => Err(CompressError::Corrupt),
         }
     }
 }

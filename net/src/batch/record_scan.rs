@@ -167,7 +167,7 @@ impl Target {
     fn fault(&self, error: &io::Error) -> CompressError {
         match error.kind() {
             io::ErrorKind::FileTooLarge => self.too_large(),
-            _ => CompressError::Damaged,
+            _ => CompressError::Corrupt,
         }
     }
 }

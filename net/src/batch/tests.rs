@@ -320,8 +320,8 @@ fn integrity_checks_of_a_produce() {
     assert_eq!(code(size, size - 1), ErrorCode::RecordListTooLarge);
     let mut bytes = batch.bytes.to_vec();
     *bytes.last_mut().expect("bytes") ^= 1;
-    let damaged = Batch::split_from(&mut bytes.into()).expect("a batch");
-    let error = damaged.check_integrity(size, size).unwrap_err();
+    let corrupt = Batch::split_from(&mut bytes.into()).expect("a batch");
+    let error = corrupt.check_integrity(size, size).unwrap_err();
     assert_eq!((error.code(), error.hides_log_start()), (ErrorCode::CorruptMessage, true));
 }
 
@@ -480,7 +480,7 @@ fn markers_are_control_batches() {
 }
 
 #[test]
-fn iteration_over_batches_ends_at_the_first_damage() {
+fn iteration_over_batches_ends_at_the_first_corruption() {
     let mut run = BytesMut::new();
     run.put_slice(&plain().bytes);
     run.put_slice(&plain().bytes);

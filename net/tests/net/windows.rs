@@ -62,5 +62,5 @@ fn every_window_that_a_client_may_choose_can_be_read() {
 fn a_larger_window_is_refused_as_in_kafka() {
     let frame = compressed(b"small, in a window of 256 MiB", WINDOW_LOG_MAX + 1);
     let refused = decompress(Codec::Zstd, &frame, LIMIT_BYTES);
-    assert!(matches!(refused, Err(CompressError::Damaged)), "{refused:?}");
+    assert!(matches!(refused, Err(CompressError::Corrupt)), "{refused:?}");
 }

@@ -370,7 +370,7 @@ impl Group {
         self.keep_storable(&mut message, &mut payloads);
         if let Err(reason) = self.admit(&message, &payloads) {
             let (owner, from) = (self.owner, message.from);
-            // A leader that was replaced without knowing it sends such messages too, and is not damaged.
+            // A leader that was replaced without knowing it sends such messages too, and is not corrupt.
             let is_current = message.term >= self.raw.raft.term;
             if is_current && self.refusal.replace(reason) != Some(reason) {
                 tracing::error!(%owner, from, ?kind, reason, "message refused");

@@ -1,4 +1,4 @@
-//! What the driver offers for groups whose replicas were restored, damaged or lost.
+//! What the driver offers for groups whose replicas were restored, corrupt or lost.
 
 use wal::{GroupId, Owner, ReplicaId, Term};
 

@@ -34,8 +34,8 @@ use bytes::Bytes;
 use raft_rs::eraftpb::{ConfState, MessageType};
 use rt::local::oneshot::Receiver;
 use wal::{
-    Damage, FrameNumber, GroupId, HardState, Index, Owner, RecordRef, RecoveredReplica, ReplicaId,
-    Term,
+    Corruption, FrameNumber, GroupId, HardState, Index, Owner, RecordRef, RecoveredReplica,
+    ReplicaId, Term,
 };
 
 pub use effects::{
@@ -357,7 +357,7 @@ impl Driver {
         &mut self,
         incoming: Incoming,
         payloads_crc: Option<u32>,
-    ) -> Option<(Owner, Damage)> {
+    ) -> Option<(Owner, Corruption)> {
         let Incoming { group, mut message, mut payloads } = incoming;
         let Ok((key, group)) = self.running(group) else { return None };
         rt::prefetch(group);
@@ -370,8 +370,8 @@ impl Driver {
             self.receipts.push(machine);
             return None;
         }
-        if let Some(damage) = group.proof_of_loss(&message) {
-            return Some((owner, damage));
+        if let Some(corruption) = group.proof_of_loss(&message) {
+            return Some((owner, corruption));
         }
         let is_append =
             matches!(message.msg_type(), MessageType::MsgAppend | MessageType::MsgAppendResponse);

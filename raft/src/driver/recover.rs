@@ -6,7 +6,7 @@
 use prost::Message as _;
 use raft_rs::eraftpb::{ConfChangeV2, ConfState, HardState as RaftHardState};
 use wal::format::POINTER_BYTES;
-use wal::{Damage, FrameNumber, HardState, Index, RecoveredReplica, ReplicaId, Term};
+use wal::{Corruption, FrameNumber, HardState, Index, RecoveredReplica, ReplicaId, Term};
 
 use super::journal::Placed;
 use super::log::{GroupLog, Slot, SlotPayload};
@@ -18,9 +18,9 @@ use crate::staging;
 /// Why a replica takes no part in its group.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fence {
-    /// The log is damaged, and this replica may have lost entries or votes.
+    /// The log is corrupt, and this replica may have lost entries or votes.
     #[error(transparent)]
-    Damaged(Damage),
+    Corrupt(Corruption),
     /// The replica's machine, or the log, has found that the replica cannot continue.
     #[error("{0}")]
     GivenUp(String),
@@ -69,8 +69,8 @@ pub(crate) struct Recovered {
 
 /// Checks a recovered replica and prepares its log.
 pub(crate) fn recover(replica: &RecoveredReplica) -> Result<Recovered, Fence> {
-    if let Some(damage) = &replica.damaged {
-        return Err(Fence::Damaged(*damage));
+    if let Some(corruption) = &replica.corrupt {
+        return Err(Fence::Corrupt(*corruption));
     }
     let (index, term, body) = replica.checkpoint.as_ref().ok_or(Fence::NoCheckpoint)?;
     let (head, _) = decode_checkpoint(body)?;
@@ -247,9 +247,9 @@ mod tests {
 
     #[test]
     fn replicas_that_may_have_lost_entries_are_fenced() {
-        let mut damaged = replica(vec![]);
-        damaged.damaged = Some(Damage::MissingFile { file: FileSequence(3) });
-        assert!(matches!(fence(&damaged), Fence::Damaged(_)));
+        let mut corrupt = replica(vec![]);
+        corrupt.corrupt = Some(Corruption::MissingFile { file: FileSequence(3) });
+        assert!(matches!(fence(&corrupt), Fence::Corrupt(_)));
 
         let gap = Fence::Gap { expected: Index(6), found: Index(7) };
         assert_eq!(fence(&replica(vec![found(7, 6)])), gap);

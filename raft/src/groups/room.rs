@@ -37,9 +37,9 @@ impl Groups {
             {
                 self.inner.write();
             }
-            if let Some((owner, damage)) = lost {
-                self.fence(owner, &damage.to_string());
-                if let Err(error) = self.inner.wal.fence_running(owner, damage) {
+            if let Some((owner, corruption)) = lost {
+                self.fence(owner, &corruption.to_string());
+                if let Err(error) = self.inner.wal.fence_running(owner, corruption) {
                     tracing::warn!(%owner, %error, "the fence of a replica is not in the log");
                 }
             }

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_truncated_file_or_a_huge_count_is_reported_as_damaged() {
+    fn a_truncated_file_or_a_huge_count_is_reported_as_corrupt() {
         let entry = b"\0\0\0\x02\0\x01a\0\0\0\0\0\0\0\0\0\x05X.509\0\0\0\x03der";
         let file = |count: u32| {
             [MAGIC, &[0, 0, 0, 2], &count.to_be_bytes(), entry, &[0; SHA1_OUTPUT_LEN]].concat()

@@ -38,8 +38,8 @@ pub enum Doubt {
     None,
     /// It may stand in the place of a revocation list, as a web server's error page does.
     Unknown,
-    /// It looks like a damaged revocation list or trust setting.
-    Damaged,
+    /// It looks like a corrupt revocation list or trust setting.
+    Corrupt,
 }
 
 pub(super) struct Part {

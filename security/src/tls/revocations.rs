@@ -108,14 +108,14 @@ impl Revocations {
         let (doubt, consequence) = match &part.content {
             Content::List(der) => match self.add_list(der) {
                 Some(()) => return None,
-                None => (Doubt::Damaged, "which is malformed; fetch it again"),
+                None => (Doubt::Corrupt, "which is malformed; fetch it again"),
             },
             Content::Malformed(_, der) | Content::Cut(_, der) | Content::Binary(der) => {
                 self.add_list(der);
-                (Doubt::Damaged, "which may hide revocations; fetch the lists again")
+                (Doubt::Corrupt, "which may hide revocations; fetch the lists again")
             }
             Content::Remains { .. } => {
-                (Doubt::Damaged, "which may hide revocations; restore that line")
+                (Doubt::Corrupt, "which may hide revocations; restore that line")
             }
             Content::Other(_) | Content::Text => {
                 (Doubt::Unknown, "which is not read; check that no list is missing, and remove it")

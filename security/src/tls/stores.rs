@@ -100,7 +100,7 @@ impl Store {
         for part in parts(bytes) {
             store.add(part, passwords)?;
         }
-        // What can be found in a damaged JKS or PKCS#12 file is not all of it.
+        // What can be found in a corrupt JKS or PKCS#12 file is not all of it.
         let is_binary = store.others.iter().any(|it| matches!(it.content, Content::Binary(_)));
         match text.contains("-----BEGIN") || !(is_binary || store.certificates.is_empty()) {
             true => Ok(store),

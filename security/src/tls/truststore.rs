@@ -161,7 +161,7 @@ pub(super) fn roots(certificates: &[CertificateDer<'static>]) -> RootCertStore {
     roots
 }
 
-/// A certificate that stays unread only takes trust away. Anything else that is damaged may have been
+/// A certificate that stays unread only takes trust away. Anything else that is corrupt may have been
 /// meant to exclude somebody.
 fn add_other(part: &Part, revocations: &mut Revocations) -> Option<Unread> {
     match &part.content {

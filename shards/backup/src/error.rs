@@ -18,7 +18,7 @@ pub enum Error {
     #[error("the object {0} is missing")]
     Missing(String),
     #[error("the object {key} is damaged: {fault}")]
-    Damaged { key: String, fault: FormatError },
+    Corrupt { key: String, fault: FormatError },
     /// The bucket was never given these records, or has lost the trace of them.
     #[error("no object holds these records")]
     Gap,
@@ -27,7 +27,7 @@ pub enum Error {
 impl Error {
     /// Whether data is lost, so that no further attempt can help.
     pub fn is_loss(&self) -> bool {
-        matches!(self, Error::Missing(_) | Error::Damaged { .. } | Error::Gap)
+        matches!(self, Error::Missing(_) | Error::Corrupt { .. } | Error::Gap)
     }
 
     pub(crate) fn of_request(key: &str, error: ObjectError) -> Error {
@@ -41,7 +41,7 @@ impl Error {
     pub(crate) fn of_format(key: &str, fault: FormatError) -> Error {
         match fault {
             FormatError::Version(_) => Error::Refused(format!("{key}: {fault}")),
-            fault => Error::Damaged { key: key.to_owned(), fault },
+            fault => Error::Corrupt { key: key.to_owned(), fault },
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::format::{Changes, FormatError, Kind, Quality, Summary, SUMMARY_MAX_BY
 use crate::salvage::newest_readable;
 use crate::{Catalog, Error, Store};
 
-pub use crate::salvage::{load_despite_damage, Unreadable};
+pub use crate::salvage::{load_despite_corruption, Unreadable};
 pub use crate::search::at;
 
 /// At least every so many restore points one is full.

@@ -31,7 +31,7 @@ pub enum Found {
 /// How much is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
-    /// No batches are read, so damage within bodies is not found.
+    /// No batches are read, so corruption within bodies is not found.
     Heads,
     Batches,
 }

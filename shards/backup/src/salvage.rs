@@ -12,7 +12,7 @@ use crate::history::{extend, load, restore_points, summary};
 use crate::{Catalog, Error, Store};
 
 /// How many restore points are passed in the search for a readable one.
-const DAMAGED_MAX: usize = 200;
+const CORRUPT_MAX: usize = 200;
 
 /// A restore point, and why it cannot be used.
 pub type Unreadable = (u64, Error);
@@ -43,7 +43,7 @@ pub(crate) async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Ca
 }
 
 /// The catalog of a restore point as far as it is known, for a restore, and the restore points that it lacks.
-pub async fn load_despite_damage(
+pub async fn load_despite_corruption(
     store: &Store,
     number: u64,
 ) -> Result<(Catalog, Vec<Unreadable>), Error> {
@@ -51,7 +51,7 @@ pub async fn load_despite_damage(
         Err(error) if error.is_loss() => {}
         loaded => return Ok((loaded?, Vec::new())),
     }
-    let first = number.saturating_sub(DAMAGED_MAX as u64).max(1);
+    let first = number.saturating_sub(CORRUPT_MAX as u64).max(1);
     let mut catalog = last_whole(store, &Vec::from_iter(first..=number)).await?;
     let unreadable = add_later(store, &mut catalog, number, |state| *state).await?;
     if catalog.summary.cluster.is_empty() {
@@ -68,7 +68,7 @@ pub async fn load_despite_damage(
 /// The catalog of the last of these restore points whose chain is whole. Without one, an empty catalog before the restore points searched.
 async fn last_whole(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
     let mut below = u64::MAX;
-    for &number in numbers.iter().rev().take(DAMAGED_MAX) {
+    for &number in numbers.iter().rev().take(CORRUPT_MAX) {
         if number >= below {
             continue;
         }
@@ -87,7 +87,7 @@ async fn last_whole(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
         }
     }
     let mut empty = Catalog::default();
-    empty.summary.number = numbers.last().map_or(0, |last| last.saturating_sub(DAMAGED_MAX as u64));
+    empty.summary.number = numbers.last().map_or(0, |last| last.saturating_sub(CORRUPT_MAX as u64));
     Ok(empty)
 }
 

@@ -220,7 +220,7 @@ impl Store {
         let check = |bytes: Bytes| (bytes == *start).then_some(()).ok_or(FormatError::Checksum);
         match self.read(key, 0..start.len() as u64, check).await {
             Ok(()) => Ok(true),
-            Err(Error::Damaged { .. }) => Ok(false),
+            Err(Error::Corrupt { .. }) => Ok(false),
             Err(Error::Missing(_)) => {
                 Err(Error::Unavailable(format!("another request for {key} is under way")))
             }
@@ -352,7 +352,7 @@ impl Store {
                         .await;
                     failed += 1;
                 }
-                Err(Error::Damaged { .. }) if wrong + 1 < ATTEMPTS => wrong += 1,
+                Err(Error::Corrupt { .. }) if wrong + 1 < ATTEMPTS => wrong += 1,
                 outcome => return outcome,
             }
         }

@@ -11,17 +11,17 @@ use crate::{history, Catalog, Error, PartitionKey, Store};
 
 /// Something that is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
+pub struct Corruption {
     /// The records that it concerns, if that is known.
     pub records: Option<(PartitionKey, Range<i64>)>,
     pub reason: Error,
 }
 
 /// Reads all restore points of the history, and checks that each follows the one before it.
-pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error> {
+pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Corruption>, Error> {
     let mut restore_points =
         std::pin::pin!(history::originals(store, newest.oldest.max(1)..=newest.number));
-    let (mut before, mut damage) = (None, Vec::new());
+    let (mut before, mut corruption) = (None, Vec::new());
     while let Some((number, restore_point)) = restore_points.next().await {
         let follows = |summary: &Summary| {
             summary.is_full() || before.is_none_or(|crc| crc == summary.previous_crc)
@@ -30,21 +30,21 @@ pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error
             Ok((summary, ..)) if follows(summary) => None,
             Ok(_) => {
                 let fault = FormatError::Contradiction("it does not follow the point before it");
-                Some(Error::Damaged { key: Summary::key(number), fault })
+                Some(Error::Corrupt { key: Summary::key(number), fault })
             }
             Err(error) if error.is_loss() => Some(error.clone()),
             Err(error) => return Err(error.clone()),
         };
-        damage.extend(reason.map(|reason| (number, Damage { records: None, reason })));
+        corruption.extend(reason.map(|reason| (number, Corruption { records: None, reason })));
         before = restore_point.ok().map(|(.., crc)| crc);
     }
     // A running cluster may have garbage-collected restore points meanwhile.
     let oldest =
-        if damage.is_empty() { 0 } else { history::newest(store, None).await?.summary.oldest };
-    Ok(damage
+        if corruption.is_empty() { 0 } else { history::newest(store, None).await?.summary.oldest };
+    Ok(corruption
         .into_iter()
         .filter(|(number, _)| *number >= oldest)
-        .map(|(_, damage)| damage)
+        .map(|(_, corruption)| corruption)
         .collect())
 }
 
@@ -80,11 +80,13 @@ pub async fn contents(
     catalog: &Catalog,
     depth: Depth,
     mut progress: impl FnMut(u64),
-) -> Result<Vec<Damage>, Error> {
-    let mut damage = Vec::new();
+) -> Result<Vec<Corruption>, Error> {
+    let mut corruption = Vec::new();
     if let Some(metadata) = &catalog.metadata {
         match store.head(metadata, MetadataHead::decode).await {
-            Err(reason) if reason.is_loss() => damage.push(Damage { records: None, reason }),
+            Err(reason) if reason.is_loss() => {
+                corruption.push(Corruption { records: None, reason })
+            }
             other => drop(other?),
         }
     }
@@ -92,23 +94,23 @@ pub async fn contents(
     let check = async |key, found| {
         match found {
             Found::Hole(offsets, reason) => {
-                damage.push(Damage { records: Some((key, offsets)), reason })
+                corruption.push(Corruption { records: Some((key, offsets)), reason })
             }
             Found::Listed(..) => {}
             Found::Batches(batches) => {
                 progress(batches.iter().map(|batch| batch.bytes.len() as u64).sum());
                 for batch in batches.iter().filter(|batch| batch.check_crc().is_err()) {
-                    let reason = Error::Damaged {
+                    let reason = Error::Corrupt {
                         key: "with this batch".to_owned(),
                         fault: FormatError::Checksum,
                     };
                     let offsets = batch.header.base_offset..batch.header.next_offset();
-                    damage.push(Damage { records: Some((key, offsets)), reason });
+                    corruption.push(Corruption { records: Some((key, offsets)), reason });
                 }
             }
         }
         true
     };
     replay(store, catalog, &all, depth, check).await?;
-    Ok(damage)
+    Ok(corruption)
 }

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_another_version_and_another_partition_are_refused() {
+    fn corruption_another_version_and_another_partition_are_refused() {
         let bytes = checkpoint().encode(&identity());
         for at in 0..bytes.len() {
             let mut bad = bytes.clone();

@@ -36,8 +36,8 @@ pub struct LogStats {
     pub read_cache_bytes: u64,
     /// Bytes handed to readers from segment files.
     pub read_disk_bytes: u64,
-    /// Reads refused because the data on disk is damaged.
-    pub damaged_reads: u64,
+    /// Reads refused because the data on disk is corrupt.
+    pub corrupt_reads: u64,
     /// Flush rounds that found the disk full.
     pub full_disk_rounds: u64,
     /// Indexes rebuilt from their segments.

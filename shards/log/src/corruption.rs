@@ -2,7 +2,7 @@
 //!
 //! Each task that makes a lasting copy of a cached batch verifies all of it. A consumer verifies the
 //! checksum itself, so only the fields that it does not cover are checked for consumers. A batch
-//! that is corrupt on disk too is damage, as for any reader. Belongs to one shard.
+//! that is corrupt on disk too is reported, as for any reader. Belongs to one shard.
 
 use std::fmt::Display;
 

@@ -51,7 +51,7 @@ pub struct SegmentReport {
     /// Offset after the chain.
     pub next_offset: Offset,
     /// Batches of the chain whose checksum does not hold.
-    pub damaged: u64,
+    pub corrupt: u64,
     /// Why the chain ends, unless it ends with the file or with what is sealed.
     pub stop: Option<BatchFault>,
     /// The `.map`, or why it cannot be read or is of another partition.
@@ -68,7 +68,7 @@ pub struct SegmentReport {
 
 impl SegmentReport {
     /// The chain ends where the `.map` of a closed segment says, or where an active one is sealed, and
-    /// nothing of it is damaged or another segment's.
+    /// nothing of it is corrupt or another segment's.
     pub fn is_whole(&self) -> bool {
         let closed = self.map.as_ref().ok().and_then(|map| map.closed);
         let ends_right = match (closed, self.sealed) {
@@ -76,7 +76,7 @@ impl SegmentReport {
             (None, Some(sealed)) => sealed == self.end,
             (None, None) => false,
         };
-        ends_right && self.damaged == 0 && self.stop.is_none() && self.foreign.is_none()
+        ends_right && self.corrupt == 0 && self.stop.is_none() && self.foreign.is_none()
     }
 }
 
@@ -198,7 +198,7 @@ pub async fn inspect_segment(
         batches: 0,
         end: Position(0),
         next_offset: base_offset,
-        damaged: 0,
+        corrupt: 0,
         stop: None,
         map,
         foreign,
@@ -236,7 +236,7 @@ pub async fn inspect_segment(
             intact: head.verify_crc(&batch).is_ok(),
         };
         each(&seen);
-        report.damaged += u64::from(!seen.intact);
+        report.corrupt += u64::from(!seen.intact);
         report.batches += 1;
         report.end = Position(report.end.0 + length as u64);
         report.next_offset = head.next_offset();

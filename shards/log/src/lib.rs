@@ -58,7 +58,7 @@ pub use partition::{OpenError, OpenedLog, PartitionLog};
 pub use read::entries::{EntriesError, EntryContent, StoredEntry};
 pub use read::lookup::TimeHit;
 pub use read::segment_identity::ForeignSegment;
-pub use read::{Damage, ReadError, ReadRequest, ReadResponse};
+pub use read::{Corruption, ReadError, ReadRequest, ReadResponse};
 pub use retention::{new_log_start, RetentionConfig, SegmentView};
 pub use segment::batch::{BatchFault, BatchHead};
 pub use segment::batch_positions::Upcoming;

@@ -34,10 +34,10 @@ use crate::store::files::{file_name, parse_name, parse_state_name, FileKind};
 /// Why a partition's log cannot be opened.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The checkpoint's bytes are damaged or from a newer release.
+    /// The checkpoint's bytes are corrupt or from a newer release.
     #[error("checkpoint of the log: {0}")]
     Checkpoint(#[from] FormatError),
-    /// A file that the checkpoint names is missing or damaged.
+    /// A file that the checkpoint names is missing or corrupt.
     #[error("segment {base_offset} of the log: {what}")]
     Segment {
         /// Which segment.
@@ -45,7 +45,7 @@ pub enum OpenError {
         /// What is wrong with it.
         what: String,
     },
-    /// The file with epochs and producers that the checkpoint names is missing or damaged.
+    /// The file with epochs and producers that the checkpoint names is missing or corrupt.
     #[error("file {name} of the log, with its epochs and producers: {what}")]
     StateFile {
         /// Which file.
@@ -129,7 +129,7 @@ pub(super) struct PartitionInner {
     /// The entry of which it was last asked whether it would be staged, and the time in milliseconds.
     pub asked: Cell<Option<(Index, i64)>>,
     /// Segments whose index was rebuilt by this process. If a read still fails, the segment is
-    /// damaged.
+    /// corrupt.
     pub rebuilt: RefCell<BTreeSet<Offset>>,
     /// Held while an index file is read, and while a segment is scanned for its index, so that
     /// readers share that work. Rounds wait only for the first.
@@ -269,7 +269,7 @@ impl PartitionLog {
 
     /// The partition's group is running: from now on, rounds may write, and remove files that its
     /// checkpoint does not name. Before that, nothing on the disk may change, because the partition
-    /// may still turn out to be damaged, and its producers are not known yet and would be missing
+    /// may still turn out to be corrupt, and its producers are not known yet and would be missing
     /// in a checkpoint.
     pub fn resume(&self) {
         self.inner.note_dirty();
@@ -592,12 +592,12 @@ async fn restore_map(
     let flushed = state.flushed.index;
     let Some(active) = &mut state.active else { return Ok(()) };
     let base_offset = active.base_offset;
-    let damaged = |what: String| OpenError::Segment { base_offset, what: format!("map: {what}") };
+    let corrupt = |what: String| OpenError::Segment { base_offset, what: format!("map: {what}") };
     let dir = context.files.dir(identity).await?;
     let bytes = dir.read(&file_name(base_offset, FileKind::Map)).await?;
-    let map = SegmentMap::decode(&bytes, Some(identity)).map_err(|e| damaged(e.to_string()))?;
+    let map = SegmentMap::decode(&bytes, Some(identity)).map_err(|e| corrupt(e.to_string()))?;
     if map.base_offset != base_offset || map.first_index != active.first_index {
-        return Err(damaged("is another segment's".to_owned()));
+        return Err(corrupt("is another segment's".to_owned()));
     }
     let known = map.bare.len();
     active.first_crc = map.first_crc;

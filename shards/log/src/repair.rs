@@ -1,7 +1,7 @@
 //! What an operator's repair does to the segments of a partition: the broker is stopped.
 //!
 //! [`LogSurvey::take`] reads every batch, and changes nothing except that it completes an
-//! interrupted segment swap. [`LogSurvey::repair`] makes damaged
+//! interrupted segment swap. [`LogSurvey::repair`] makes corrupt
 //! segments whole, with placeholders for lost records ([`placeholder`]), and closes the one that was
 //! being written where that is asked for; the caller then writes the checkpoint that it gives. On one
 //! shard, with nobody else in the directory.
@@ -49,8 +49,8 @@ pub struct LogSurvey {
     identity: PartitionIdentity,
     checkpoint: LogCheckpoint,
     epochs: EpochList,
-    /// Closed segments that are damaged, oldest first.
-    damaged: Vec<FoundSegment>,
+    /// Closed segments that are corrupt, oldest first.
+    corrupt: Vec<FoundSegment>,
     /// The segment that was being written, if any of it is sealed.
     active: Option<FoundSegment>,
     /// Why the partition cannot be opened from its checkpoint, if it is not for the segment that was
@@ -203,7 +203,7 @@ impl LogSurvey {
             identity: *identity,
             checkpoint,
             epochs,
-            damaged: Vec::new(),
+            corrupt: Vec::new(),
             active: None,
             compacted_end: Offset(0),
             refusal: producers.as_ref().err().cloned(),
@@ -246,7 +246,7 @@ impl LogSurvey {
 
     /// What is wrong, in words.
     pub fn faults(&self) -> Vec<String> {
-        let segments = self.damaged.iter().chain(&self.active);
+        let segments = self.corrupt.iter().chain(&self.active);
         let faults = segments.filter_map(|segment| {
             let fault = segment.fault.as_ref()?;
             Some(format!("segment {}: {fault}", segment.offsets.start))
@@ -257,7 +257,7 @@ impl LogSurvey {
     /// Offsets whose records cannot be read, at or above the log start.
     pub fn lost(&self) -> Vec<Range<Offset>> {
         let start = self.checkpoint.log_start;
-        let lost = self.damaged.iter().chain(&self.active).flat_map(FoundSegment::lost);
+        let lost = self.corrupt.iter().chain(&self.active).flat_map(FoundSegment::lost);
         let lost = lost.map(|lost| lost.start.max(start)..lost.end);
         lost.filter(|lost| lost.start < lost.end).collect()
     }
@@ -286,13 +286,13 @@ impl LogSurvey {
     /// Whether [`LogSurvey::repair`] replaces files.
     pub fn replaces_files(&self, close: bool) -> bool {
         let active = self.active.iter().filter(|_| close);
-        self.damaged.iter().chain(active).any(|segment| !segment.is_whole())
+        self.corrupt.iter().chain(active).any(|segment| !segment.is_whole())
     }
 
-    /// Links the damaged segments to the kept WAL files with their batches. Call it for all damaged
+    /// Links the corrupt segments to the kept WAL files with their batches. Call it for all corrupt
     /// partitions before any is repaired, because a repair removes links that another may need.
     pub async fn link_kept(&self) -> io::Result<()> {
-        let segments = self.damaged.iter().chain(&self.active);
+        let segments = self.corrupt.iter().chain(&self.active);
         for segment in segments.filter(|segment| !segment.salvaged.is_empty()) {
             kept::link(&self.context, (&self.identity, segment.offsets.start), &segment.salvaged)
                 .await?;
@@ -305,14 +305,14 @@ impl LogSurvey {
         self.producers.as_deref()
     }
 
-    /// Makes the damaged segments whole; `aside` is where files that are replaced get a second name.
+    /// Makes the corrupt segments whole; `aside` is where files that are replaced get a second name.
     /// With `close` the segment that was being written is closed, and [`LogSurvey::checkpoint`] must follow:
     /// without it the partition cannot be opened any more.
     pub async fn repair(&self, aside: Option<&Dir>, close: bool) -> io::Result<()> {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let workshop = Workshop { context, identity, epochs, aside };
         self.link_kept().await?;
-        for segment in self.damaged.iter().chain(self.active.iter().filter(|_| close)) {
+        for segment in self.corrupt.iter().chain(self.active.iter().filter(|_| close)) {
             segment.mend(&workshop).await?;
         }
         Ok(())
@@ -392,11 +392,11 @@ impl LogSurvey {
                 let found = FoundSegment { last_index, ..found };
                 last_index = found.first_index().previous();
                 if found.fault.is_some() {
-                    self.damaged.push(found);
+                    self.corrupt.push(found);
                 }
             }
         }
-        self.damaged.reverse();
+        self.corrupt.reverse();
         if self.producers.is_none() {
             let starts = starts.into_iter().map(|(epoch, start)| EpochStart { epoch, start });
             self.epochs = EpochList::from_history(starts).unwrap_or_default();

@@ -275,7 +275,7 @@ async fn read(
     file: &StateFile,
 ) -> Result<(EpochList, Vec<Bytes>), OpenError> {
     let name = state_name(file.number);
-    let damaged = |what: String| OpenError::StateFile { name: name.clone(), what };
+    let corrupt = |what: String| OpenError::StateFile { name: name.clone(), what };
     let dir = context.files.dir(identity).await;
     let opened = match dir {
         Ok(dir) => dir.open_file(&name, FileOptions::READ_DIRECT).await,
@@ -283,28 +283,28 @@ async fn read(
     };
     let handle = match opened {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(damaged("it is missing".to_owned()));
+            return Err(corrupt("it is missing".to_owned()));
         }
         opened => opened?,
     };
     let length = handle.size().await?;
     if length < file.length {
-        return Err(damaged(format!("it has {length} bytes, but {} were written", file.length)));
+        return Err(corrupt(format!("it has {length} bytes, but {} were written", file.length)));
     }
     let mut rest = handle.read_at(0, file.length as usize).await?;
     let (mut chunks, mut crc) = (StateChunks::default(), 0);
     while !rest.is_empty() {
         let chunk_crc =
-            chunks.take(&mut rest, Some(identity)).map_err(|e| damaged(e.to_string()))?;
+            chunks.take(&mut rest, Some(identity)).map_err(|e| corrupt(e.to_string()))?;
         crc = next_crc(crc, chunk_crc);
     }
     if crc != file.crc {
-        return Err(damaged("it is whole, and not the one that was written last".to_owned()));
+        return Err(corrupt("it is whole, and not the one that was written last".to_owned()));
     }
     let StateChunks { epochs, mut producers } = chunks;
     producers.push(checkpoint.producers.clone());
     let newer = checkpoint.epochs.entries().iter().copied();
     let epochs = EpochList::from_history(epochs.into_iter().chain(newer))
-        .ok_or_else(|| damaged("its epochs do not rise".to_owned()))?;
+        .ok_or_else(|| corrupt("its epochs do not rise".to_owned()))?;
     Ok((epochs, producers))
 }

@@ -123,7 +123,7 @@ impl PartitionLog {
         }
         let parts = self.inner.state.borrow().parts();
         for part in parts.iter().filter(|part| part.closed) {
-            // A damaged one is reported to its readers.
+            // A corrupt one is reported to its readers.
             let Ok(Ok((map, _))) = self.inner.read_map(part.base_offset).await else { continue };
             if map.first_index.previous() == start {
                 let mut state = self.inner.state.borrow_mut();

@@ -17,7 +17,7 @@ mod cache;
 mod cache_model;
 mod compaction;
 mod corruption;
-mod damage;
+mod disk_corruption;
 mod entries;
 mod golden;
 mod inspect;

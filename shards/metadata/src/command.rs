@@ -113,7 +113,7 @@ pub enum Command {
     /// As [`Command::UnregisterBroker`], for a proposer that has asked the replicas what they can do without this
     /// node. It is refused only if the node has all replicas of a partition.
     ReplaceNode { node: NodeId, node_uuid: Uuid },
-    /// A damaged replica gives way to a new one on the same node. `began` is as in [`Revival`].
+    /// A corrupt replica gives way to a new one on the same node. `began` is as in [`Revival`].
     RenewReplica { group: GroupId, replica: ReplicaId, began: u64 },
     /// Partitions go on without their majority, each independently. No replica of them has reached `term`.
     RevivePartitions { term: Term, partitions: Vec<Revival> },

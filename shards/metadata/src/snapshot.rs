@@ -159,7 +159,7 @@ impl State {
         w.finish()
     }
 
-    /// Restores a state. Damaged data, other formats and newer versions are refused with different
+    /// Restores a state. Corrupt data, other formats and newer versions are refused with different
     /// errors.
     pub fn restore(bytes: &[u8]) -> Result<State, DecodeError> {
         let mut r = Fields::new(bytes);

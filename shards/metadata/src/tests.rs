@@ -508,7 +508,7 @@ fn a_snapshot_has_fixed_bytes() {
 }
 
 #[test]
-fn damaged_and_newer_bytes_are_refused_by_name() {
+fn corrupt_and_newer_bytes_are_refused_by_name() {
     let mut state = with_broker();
     one(&mut state, create(5, "t", 1)).unwrap();
     let bytes = state.snapshot();
@@ -516,9 +516,9 @@ fn damaged_and_newer_bytes_are_refused_by_name() {
         assert!(State::restore(&bytes[..cut]).is_err());
     }
     for position in 0..bytes.len() {
-        let mut damaged = bytes.to_vec();
-        damaged[position] ^= 4;
-        assert!(State::restore(&damaged).is_err(), "a flipped bit at {position} went unnoticed");
+        let mut corrupt = bytes.to_vec();
+        corrupt[position] ^= 4;
+        assert!(State::restore(&corrupt).is_err(), "a flipped bit at {position} went unnoticed");
     }
     let mut newer = bytes[..bytes.len() - 4].to_vec();
     newer[8] = 15;

@@ -286,7 +286,7 @@ impl From<HelloError> for Stranger {
     fn from(error: HelloError) -> Stranger {
         match error {
             HelloError::Stranger(stranger) => stranger,
-            HelloError::Malformed => Stranger::Damaged,
+            HelloError::Malformed => Stranger::Corrupt,
         }
     }
 }

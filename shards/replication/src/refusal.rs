@@ -214,7 +214,7 @@ pub enum Stranger {
     /// It closed the connection during the handshake.
     Cut,
     /// The handshake has a wrong checksum or invalid contents.
-    Damaged,
+    Corrupt,
     /// It was closed for newer connections before its handshake was complete.
     TooManyHandshakes,
 }
@@ -228,7 +228,7 @@ impl Stranger {
         Stranger::Slow,
         Stranger::Silent,
         Stranger::Cut,
-        Stranger::Damaged,
+        Stranger::Corrupt,
         Stranger::TooManyHandshakes,
     ];
 
@@ -257,7 +257,7 @@ impl Stranger {
             Stranger::Slow => "timeout",
             Stranger::Silent => "silent",
             Stranger::Cut => "cut",
-            Stranger::Damaged => "damaged",
+            Stranger::Corrupt => "damaged",
             Stranger::TooManyHandshakes => "crowded",
         }
     }
@@ -292,7 +292,7 @@ impl fmt::Display for Stranger {
                 "it closed the connection without a response, as a node does that stops or starts"
             }
             Stranger::Cut => "it closed the connection during the handshake",
-            Stranger::Damaged => "its handshake is damaged or malformed",
+            Stranger::Corrupt => "its handshake is damaged or malformed",
             Stranger::TooManyHandshakes => {
                 "it was closed for newer connections before its handshake was complete"
             }

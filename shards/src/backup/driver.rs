@@ -221,14 +221,14 @@ impl Driver<'_> {
         self.append(catalog, (summary, changes), true).await
     }
 
-    /// After damage, the restore point relies neither on earlier restore points nor on the metadata that they have.
+    /// After corruption, the restore point relies neither on earlier restore points nor on the metadata that they have.
     async fn cycle(
         &mut self,
         catalog: &Catalog,
-        is_after_damage: bool,
+        is_after_corruption: bool,
     ) -> Result<Option<Catalog>, Error> {
         let mut summary = summary(self.broker, self.bucket, catalog);
-        self.metadata = self.metadata.filter(|_| !is_after_damage);
+        self.metadata = self.metadata.filter(|_| !is_after_corruption);
         let Some(mut cycle) = cycle::run(self.broker, catalog).await else { return Ok(None) };
         let (image, now) = (cycle.state.image(), self.broker.controller().image());
         self.adopt(catalog, (&image, &now), &mut cycle.changes).await;
@@ -245,7 +245,7 @@ impl Driver<'_> {
         let oldest =
             self.oldest.take().filter(|it| now.restore().is_none() && *it <= catalog.number());
         summary.oldest = summary.oldest.max(oldest.unwrap_or(0));
-        self.append(catalog, (summary, cycle.changes), cycle.wants_full || is_after_damage)
+        self.append(catalog, (summary, cycle.changes), cycle.wants_full || is_after_corruption)
             .await
             .map(Some)
     }
@@ -284,7 +284,7 @@ impl Driver<'_> {
             return;
         }
         // The backup goes on without it, and those who fill the topic report the same error.
-        let loaded = history::load_despite_damage(self.bucket.store(), restore.point).await;
+        let loaded = history::load_despite_corruption(self.bucket.store(), restore.point).await;
         let Ok((source, _)) = loaded else { return };
         let states = source.topics.get(&topic.source).into_iter().flat_map(|it| &it.partitions);
         let partitions = (0..).zip(states.map(PartitionState::without_packs)).collect();
@@ -308,7 +308,8 @@ impl Driver<'_> {
                 "this restore cannot go on, because {why}: restore into new data directories, and keep these until that has succeeded"
             )));
         }
-        let (source, _) = history::load_despite_damage(self.bucket.store(), restore.point).await?;
+        let (source, _) =
+            history::load_despite_corruption(self.bucket.store(), restore.point).await?;
         let mut changes = source.as_changes();
         // The restored replicas have other epochs.
         changes

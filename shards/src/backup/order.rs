@@ -313,7 +313,7 @@ async fn choose(
                 newest.number()
             ))
         }
-        Some(number) => history::load_despite_damage(store, number).await?.0,
+        Some(number) => history::load_despite_corruption(store, number).await?.0,
         None => last_wished(bucket, wish, newest, forecast).await?,
     };
     let number = wish.point.unwrap_or(last.summary.consistent);
@@ -380,7 +380,7 @@ async fn last_wished(
             when.unwrap_or_default()
         ));
     };
-    let (mut catalog, _) = history::load_despite_damage(store, last.number).await?;
+    let (mut catalog, _) = history::load_despite_corruption(store, last.number).await?;
     // The summary was readable, even if the rest of the restore point is not.
     catalog.summary = last.clone();
     let is_deleted = |name: &&String| id_of(&catalog, name).is_none();
@@ -388,7 +388,7 @@ async fn last_wished(
         newest.deleted.iter().rfind(|it| it.name == *name && it.point < last.number)
     });
     match deleted {
-        Some(deleted) => Ok(history::load_despite_damage(store, deleted.point).await?.0),
+        Some(deleted) => Ok(history::load_despite_corruption(store, deleted.point).await?.0),
         None => {
             forecast.note_time(&last, wish.at_ms, newest.number());
             Ok(catalog)

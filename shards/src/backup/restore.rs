@@ -46,7 +46,7 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) async fn load(store: &Store, restore_point: u64) -> Result<Source, Error> {
-        let (catalog, unreadable) = history::load_despite_damage(store, restore_point).await?;
+        let (catalog, unreadable) = history::load_despite_corruption(store, restore_point).await?;
         let empty = || {
             Error::Refused(format!(
                 "point {restore_point} has nothing: the backup has only begun with it"

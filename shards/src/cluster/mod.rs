@@ -1,4 +1,4 @@
-//! What keeps a cluster complete: changes of its membership, and the repair of damaged or lost replicas.
+//! What keeps a cluster complete: changes of its membership, and the repair of corrupt or lost replicas.
 
 pub mod balancer;
 pub(crate) mod healing;

@@ -176,9 +176,9 @@ impl ReplicationOptions {
 pub struct HealingOptions {
     /// A node with an empty data directory takes the place of the member with its id.
     pub replace_nodes: bool,
-    /// A damaged replica is copied again from the others.
+    /// A corrupt replica is copied again from the others.
     pub refill_replicas: bool,
-    /// How fast all shards together read their segments to find damage; 0 if they do not.
+    /// How fast all shards together read their segments to find corruption; 0 if they do not.
     pub scan_bytes_per_second: u64,
     /// Replicas are moved to racks that have none of their partition.
     pub repair_racks: bool,

@@ -1,7 +1,7 @@
 //! The health checks over HTTP. [`Health`] finds the problems. Any shard.
 //!
 //! `/health/ready` says whether clients may use this node. Orchestrators send nobody to a node that
-//! is not ready, so a damaged partition or a full disk does not fail it: the other partitions,
+//! is not ready, so a corrupt partition or a full disk does not fail it: the other partitions,
 //! consumers and deletions would go offline too. `/health` is for people and monitors: it adds the
 //! critical problems of other nodes, and fails on some of this node's own. `/health/synced` says
 //! whether the node has caught up since its start, and with `current=true` also whether it is in

@@ -81,7 +81,7 @@ impl Move {
             }
             _ => None,
         };
-        let damage = (leader.condition != Condition::Whole).then(|| {
+        let corruption = (leader.condition != Condition::Whole).then(|| {
             format!("the damaged replica on node {source}: if no intact replica takes over, stop that node and run `chronik-server repair`")
         });
         // No replica is removed while those that stay are corrupt.
@@ -98,7 +98,7 @@ impl Move {
         Some(Move {
             plan: plan(leader.bytes * new.clone().count() as u64),
             bytes_left,
-            waits_for: damage.or_else(|| new.chain(corrupt).find_map(obstacle)).or_else(grant),
+            waits_for: corruption.or_else(|| new.chain(corrupt).find_map(obstacle)).or_else(grant),
         })
     }
 }

@@ -82,7 +82,7 @@ fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     let help = "Bytes that the cache has read from disk, including read-ahead.";
     counter("chronik_cache_loaded_bytes_total", help, context.cache_loaded_bytes());
     let help = "Partition reads that failed because of corrupt data on disk.";
-    counter("chronik_damaged_reads_total", help, stats.damaged_reads);
+    counter("chronik_damaged_reads_total", help, stats.corrupt_reads);
     let help = "Times that a record batch was found changed in this node's memory.";
     counter("chronik_memory_corruptions_total", help, context.corrupt_in_memory());
     let help = "Segment indexes rebuilt from segment data.";

@@ -1,7 +1,7 @@
 //! The metrics of partitions: sums for the node, and series for each partition up to `partition_series_max`.
 //!
 //! The shards share that limit equally, and each shows its oldest partitions. So the same ones are shown
-//! in every scrape. `__meta` is always shown. Damage and open transactions are shown for some more
+//! in every scrape. `__meta` is always shown. Corruption and open transactions are shown for some more
 //! partitions, because their alerts name them.
 
 use metadata::META_GROUP;
@@ -17,7 +17,7 @@ use crate::shard::{Broker, META_SHARD};
 pub(super) const PARTITIONS_AT_ONCE: usize = 64;
 /// The series of a partition without an open transaction.
 const SERIES_EACH: u64 = 12;
-/// The most partitions of a shard whose damage or old transaction is shown beyond the limit.
+/// The most partitions of a shard whose corruption or old transaction is shown beyond the limit.
 const TROUBLED_MAX: usize = 100;
 /// Beyond the limit, a transaction is shown when it is this old.
 const OLD_TRANSACTION_SECONDS: u64 = 60;
@@ -31,7 +31,7 @@ pub(super) struct Partitions {
     troubled: usize,
     led: usize,
     under_replicated: usize,
-    damaged: usize,
+    corrupt: usize,
 }
 
 impl Partitions {
@@ -53,9 +53,9 @@ impl Partitions {
             group(broker, samples, META_GROUP, &labels, in_sync);
         }
         for fault in broker.partition_table().faults(&broker.image()).iter().filter(|f| f.offline) {
-            all.damaged += 1;
+            all.corrupt += 1;
             if all.room > 0 || all.shows_trouble() {
-                damaged(samples, &labels_of(&fault.topic, fault.partition), true);
+                corrupt(samples, &labels_of(&fault.topic, fault.partition), true);
             }
         }
         all
@@ -68,14 +68,14 @@ impl Partitions {
             self.led += 1;
             self.under_replicated += usize::from(in_sync.replicas < in_sync.assigned);
         }
-        let is_damaged = partition.unreadable().is_some();
-        self.damaged += usize::from(is_damaged);
+        let is_corrupt = partition.unreadable().is_some();
+        self.corrupt += usize::from(is_corrupt);
         let age = partition.oldest_transaction_age();
         let is_shown = self.room > 0;
         self.room = self.room.saturating_sub(1);
         self.omitted += usize::from(!is_shown);
         let is_troubled =
-            is_damaged || age.is_some_and(|it| it.as_secs() >= OLD_TRANSACTION_SECONDS);
+            is_corrupt || age.is_some_and(|it| it.as_secs() >= OLD_TRANSACTION_SECONDS);
         if !(is_shown || is_troubled && self.shows_trouble()) {
             return;
         }
@@ -93,7 +93,7 @@ impl Partitions {
                 age.as_secs_f64(),
             );
         }
-        damaged(samples, &labels, is_damaged);
+        corrupt(samples, &labels, is_corrupt);
     }
 
     fn shows_trouble(&mut self) -> bool {
@@ -109,7 +109,7 @@ impl Partitions {
         let help = "Under-replicated partitions led by this node: a replica is not in the ISR.";
         gauge("chronik_partitions_under_replicated", help, self.under_replicated);
         let help = "Replicas on this node that are offline or contain unreadable records.";
-        gauge("chronik_partitions_damaged", help, self.damaged);
+        gauge("chronik_partitions_damaged", help, self.corrupt);
         let help = "Partitions whose series are omitted because of partition_series_max.";
         gauge("chronik_partitions_without_series", help, self.omitted);
     }
@@ -129,9 +129,9 @@ fn offsets(samples: &mut Samples, labels: &Labels, partition: &Partition) {
     gauge("chronik_partition_size_bytes", help, partition.log().size_bytes() as f64);
 }
 
-fn damaged(samples: &mut Samples, labels: &Labels, is_damaged: bool) {
+fn corrupt(samples: &mut Samples, labels: &Labels, is_corrupt: bool) {
     let help = "1 if this replica is offline or contains unreadable records, otherwise 0.";
-    samples.gauge("chronik_partition_damaged", help, labels, f64::from(u8::from(is_damaged)));
+    samples.gauge("chronik_partition_damaged", help, labels, f64::from(u8::from(is_corrupt)));
 }
 
 /// The replicas of a group that are in sync, as its leader says.

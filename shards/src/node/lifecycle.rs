@@ -15,7 +15,7 @@ use net::LocalFuture;
 use raft::driver::DriverOptions;
 use raft::{Groups, GroupsOptions};
 use rt::{Dir, Shard, ShardChannels};
-use wal::{Damage, Owner, RecoveredReplica, Wal};
+use wal::{Corruption, Owner, RecoveredReplica, Wal};
 
 use crate::api::share::create_dead_letter_topic;
 use crate::api::topics::listings::Listings;
@@ -62,7 +62,7 @@ pub struct Start {
     pub wal: Wal,
     pub recovered: BTreeMap<Owner, RecoveredReplica>,
     /// Records that the log has lost and that no earlier start has handled.
-    pub lost: Option<Damage>,
+    pub lost: Option<Corruption>,
     /// `__meta` was created by an earlier start of this node.
     pub founded: bool,
     /// None for a node that stands alone.

@@ -1,7 +1,7 @@
 //! Records that cannot be read any more, as requests have found them.
 //!
 //! The partition goes on serving all others. Health and metrics name it until the log start has passed
-//! the damage, or the process ends. A denied access is reported likewise, but causes no re-replication.
+//! the corruption, or the process ends. A denied access is reported likewise, but causes no re-replication.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::{AppendError, Partition};
 /// If no replica can read some records, the group must not change its leader all the time.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The last damage that was found.
+/// The last corruption that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Unreadable {
     offset: Offset,
@@ -58,8 +58,8 @@ impl Partition {
             "some records cannot be read: {reason}; if files are damaged and no other replica can refill this one, \
              stop the broker and run `chronik-server repair`"
         );
-        if let ReadError::Damaged { offset, .. } | ReadError::Wal { offset, .. } = *error {
-            // Damage below the log start must not hide corruption above it.
+        if let ReadError::Corrupt { offset, .. } | ReadError::Wal { offset, .. } = *error {
+            // Corruption below the log start must not hide any above it.
             if offset >= self.log.log_start() || self.unreadable().is_none() {
                 self.unreadable = Some(Unreadable { offset, reason });
             }
@@ -79,7 +79,7 @@ impl Partition {
         ))
     }
 
-    /// Takes note of damage that a flush or a read for another replica has found.
+    /// Takes note of corruption that a flush or a read for another replica has found.
     pub(crate) fn note_failed_copy(&mut self) {
         let of_entries = self.successors.as_ref().and_then(|it| it.fault.take());
         if let Some(error) = of_entries.or_else(|| self.log.take_failed_read()) {

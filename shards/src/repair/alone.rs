@@ -88,7 +88,7 @@ impl Site {
         for number in (0..self.layout.shards).rev().map(rt::ShardId) {
             let wal = self.open_log(number, options).await?;
             let replicas = &self.logs[usize::from(number.0)].replicas;
-            // The group of the metadata is the lowest. A damaged replica stays offline, and `repair` can bring it
+            // The group of the metadata is the lowest. A corrupt replica stays offline, and `repair` can bring it
             // back then.
             for (owner, known) in replicas.iter().rev().filter(|(_, known)| has_state(known)) {
                 rule_alone(&wal, *owner, known, term, &command)?;

@@ -1,4 +1,4 @@
-//! How the entries of a damaged replica are made to follow one another again.
+//! How the entries of a corrupt replica are made to follow one another again.
 //!
 //! A Raft log has no gap in its indexes, and a partition none in its offsets. What is missing is
 //! taken from where it was found, such as the partition's segments, and else replaced: lost records by a batch

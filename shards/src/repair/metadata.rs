@@ -23,7 +23,7 @@ use crate::shard::controller::offline;
 use crate::shard::replicas::storage;
 use crate::shard::replicas::storage::FIRST_INDEX;
 
-/// What is left of damaged metadata.
+/// What is left of corrupt metadata.
 pub struct MendedMetadata {
     /// What is wrong, in words.
     pub fault: String,
@@ -163,7 +163,7 @@ impl MendedMetadata {
             let body: &[&[u8]] = &[&head.encode(), name.as_bytes()];
             wal.append(RecordRef::Checkpoint { owner, index, term, body })?;
         }
-        let accepted = wal.accept_damage(owner, term.next())?;
+        let accepted = wal.accept_corruption(owner, term.next())?;
         wal.wait_durable(accepted.frame).await?;
         wal.discard_frames();
         Ok(())
@@ -196,15 +196,15 @@ async fn newest_snapshot(data: &Dir) -> Result<(State, Index), RepairError> {
         }
         opened => opened?,
     };
-    let mut damaged = None;
+    let mut corrupt = None;
     for entry in directory.list().await?.into_iter().rev() {
         let Some(index) = controller::index_of(&entry.name) else { continue };
         match State::restore(&directory.read(&entry.name).await?) {
             Ok(state) => return Ok((state, index)),
-            Err(error) => damaged = damaged.or(Some(error)),
+            Err(error) => corrupt = corrupt.or(Some(error)),
         }
     }
-    match damaged {
+    match corrupt {
         Some(error) => Err(unreadable(&format!("its snapshot: {error}"))),
         None => Ok((State::new(), FIRST_INDEX)),
     }

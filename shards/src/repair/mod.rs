@@ -1,4 +1,4 @@
-//! The way out when damage has taken partitions offline: finds what is left of them, and makes them
+//! The way out when corruption has taken partitions offline: finds what is left of them, and makes them
 //! whole again without what is lost.
 //!
 //! For a stopped broker, whose data directory the caller has locked. [`Site::open`] and [`Site::survey`]
@@ -31,12 +31,12 @@ use crate::shard::replicas::storage;
 
 pub use self::metadata::MendedMetadata;
 pub use alone::Survey;
-pub use partition::{DamagedPartition, Loss, Plan, Remedy};
+pub use partition::{CorruptPartition, Loss, Plan, Remedy};
 pub use transactions::AbortedRecords;
 
 const MISSING: &str = "its replica is missing from the write-ahead log";
 
-/// Below the data directory: damaged files that a repair has replaced, by its time, topic and partition.
+/// Below the data directory: corrupt files that a repair has replaced, by its time, topic and partition.
 pub const ASIDE_DIRECTORY: &str = "damaged";
 
 /// Why a data directory cannot be repaired.
@@ -66,7 +66,7 @@ pub struct OfflinePartition {
 /// What a repair has done besides its plans.
 #[derive(Debug, Default)]
 pub struct Repaired {
-    /// The directory with the damaged files, below the data directory that had them, if there are any.
+    /// The directory with the corrupt files, below the data directory that had them, if there are any.
     pub aside: Option<String>,
     /// By the replica that has them.
     pub aborted: BTreeMap<Owner, Vec<AbortedRecords>>,
@@ -91,7 +91,7 @@ pub struct Site {
     /// By shard.
     logs: Vec<StoppedLog>,
     metadata: Metadata,
-    /// The metadata is damaged, and this is what is left of it.
+    /// The metadata is corrupt, and this is what is left of it.
     mended: Option<MendedMetadata>,
     context: Rc<LogContext>,
     surveyed: Cell<usize>,
@@ -153,8 +153,8 @@ impl Site {
         }))
     }
 
-    /// What is left of the metadata, if it is damaged: no broker starts before it is repaired.
-    pub fn damaged_metadata(&self) -> Option<&MendedMetadata> {
+    /// What is left of the metadata, if it is corrupt: no broker starts before it is repaired.
+    pub fn corrupt_metadata(&self) -> Option<&MendedMetadata> {
         self.mended.as_ref()
     }
 
@@ -195,19 +195,19 @@ impl Site {
         Some(PartitionIdentity::new(*topic.id.0.as_bytes(), partition, owner))
     }
 
-    /// Finds the partitions of this node that are damaged, by topic and number. Reads all that they
+    /// Finds the partitions of this node that are corrupt, by topic and number. Reads all that they
     /// have.
-    pub async fn survey(&self) -> Result<Vec<DamagedPartition>, RepairError> {
-        let mut damaged = Vec::new();
+    pub async fn survey(&self) -> Result<Vec<CorruptPartition>, RepairError> {
+        let mut corrupt = Vec::new();
         let image: Arc<Image> = self.metadata.image.clone();
         self.surveyed.set(0);
         for topic in image.topics() {
             for number in 0..topic.partitions.len() {
-                damaged.extend(self.look_at(topic, number).await?);
+                corrupt.extend(self.look_at(topic, number).await?);
                 self.surveyed.set(self.surveyed.get() + 1);
             }
         }
-        Ok(damaged)
+        Ok(corrupt)
     }
 
     /// For whoever waits for [`Site::survey`] or [`Site::repair`].
@@ -224,7 +224,7 @@ impl Site {
         &self,
         topic: &Arc<Topic>,
         number: usize,
-    ) -> Result<Option<DamagedPartition>, RepairError> {
+    ) -> Result<Option<CorruptPartition>, RepairError> {
         let (placed, partition) = (&topic.partitions[number], number as i32);
         let Some(identity) = self.identity(topic, partition, placed) else { return Ok(None) };
         let owner = identity.owner;
@@ -256,7 +256,7 @@ impl Site {
             )),
         };
         let topic = topic.name.clone();
-        Ok(Some(DamagedPartition { topic, partition, owner, faults, loss, remedy }))
+        Ok(Some(CorruptPartition { topic, partition, owner, faults, loss, remedy }))
     }
 
     /// Whether a log that does not know a replica has lost it.
@@ -268,13 +268,13 @@ impl Site {
     /// Repairs what can be repaired, the metadata first. `options` are those of each shard's log.
     pub async fn repair(
         &self,
-        damaged: &[DamagedPartition],
+        corrupt: &[CorruptPartition],
         options: WalOptions,
     ) -> Result<Repaired, RepairError> {
         let shard_of =
-            |partition: &DamagedPartition| shard_of(partition.owner.group, self.layout.shards);
+            |partition: &CorruptPartition| shard_of(partition.owner.group, self.layout.shards);
         let mut by_shard: BTreeMap<ShardId, Vec<&Plan>> = BTreeMap::new();
-        for partition in damaged {
+        for partition in corrupt {
             if let Remedy::Repair(plan) = &partition.remedy {
                 by_shard.entry(shard_of(partition)).or_default().push(plan);
             }
@@ -295,7 +295,7 @@ impl Site {
                 false => None,
             };
             let outcome = self.repair_all(metadata, &plans, wal.as_ref(), &aside).await;
-            let is_whole = damaged.iter().filter(|partition| shard_of(partition) == number).count()
+            let is_whole = corrupt.iter().filter(|partition| shard_of(partition) == number).count()
                 == plans.len();
             if let Some(wal) = wal {
                 if outcome.is_ok() && is_whole {
@@ -374,7 +374,7 @@ async fn close_log(wal: Wal) -> Result<(), RepairError> {
 /// given out once more.
 fn metadata_fault(logs: &[StoppedLog]) -> Option<String> {
     match metadata::replica(&logs[0]) {
-        Some((_, known)) => known.replica.damaged.map(|damage| damage.to_string()),
+        Some((_, known)) => known.replica.corrupt.map(|corruption| corruption.to_string()),
         None => logs.iter().any(StoppedLog::has_replicas).then(|| "its log is missing".to_owned()),
     }
 }
@@ -389,7 +389,7 @@ impl From<OfflineError> for RepairError {
     }
 }
 
-/// Where damaged files go: a directory for each run, made when it is needed.
+/// Where corrupt files go: a directory for each run, made when it is needed.
 struct Aside {
     run: String,
     used: Cell<bool>,

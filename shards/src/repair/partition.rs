@@ -21,8 +21,8 @@ use rt::Dir;
 use wal::read_errors::is_denial;
 use wal::repair::SurvivingReplica;
 use wal::{
-    Damage, HardState, Index, Owner, RecordRef, RecoveredEntry, RecoveredReplica, ReplicaId, Term,
-    Wal,
+    Corruption, HardState, Index, Owner, RecordRef, RecoveredEntry, RecoveredReplica, ReplicaId,
+    Term, Wal,
 };
 
 use super::entries::{mend, Base, Content, Entry, FoundBatch, Mended, Restated, Staged};
@@ -40,7 +40,7 @@ const STEP_BYTES: usize = 4 << 20;
 const HEAD_BYTES: usize = raft::DESCRIPTOR_BYTES;
 
 /// A partition that needs a repair.
-pub struct DamagedPartition {
+pub struct CorruptPartition {
     pub topic: Arc<str>,
     pub partition: i32,
     pub owner: Owner,
@@ -71,9 +71,9 @@ pub enum Remedy {
 pub struct Plan {
     identity: PartitionIdentity,
     pub(super) segments: Option<LogSurvey>,
-    /// Nothing but closed segments is damaged.
+    /// Nothing but closed segments is corrupt.
     only_closed: bool,
-    /// Only segments are damaged, so the log of entries stays what other replicas know it to be.
+    /// Only segments are corrupt, so the log of entries stays what other replicas know it to be.
     pub(super) keeps_entries: bool,
     base: Base,
     /// Raft's part of the checkpoint.
@@ -97,7 +97,7 @@ impl Plan {
         !self.only_closed
     }
 
-    /// Files of segments are replaced, and the damaged ones kept elsewhere.
+    /// Files of segments are replaced, and the corrupt ones kept elsewhere.
     pub(crate) fn replaces_files(&self) -> bool {
         self.segments.as_ref().is_some_and(|segments| segments.replaces_files(self.closes()))
     }
@@ -217,8 +217,8 @@ impl Site {
         surviving: &SurvivingReplica,
     ) -> Result<Option<String>, RepairError> {
         let replica = &surviving.replica;
-        if let Some(damage) = replica.damaged {
-            return Ok(Some(damage.to_string()));
+        if let Some(corruption) = replica.corrupt {
+            return Ok(Some(corruption.to_string()));
         }
         let mut identity = identity;
         if let Some((_, _, body)) = &replica.checkpoint {
@@ -251,15 +251,15 @@ impl Site {
         identity: PartitionIdentity,
         surviving: &SurvivingReplica,
     ) -> Result<Option<(Vec<String>, Loss, Remedy)>, RepairError> {
-        let damaged = surviving.replica.damaged.map(|damage| damage.to_string());
+        let corrupt = surviving.replica.corrupt.map(|corruption| corruption.to_string());
         let found = match self.read_replica(identity, surviving).await? {
             Ok(found) => found,
             Err(why) => {
-                let faults = damaged.into_iter().chain([why.clone()]).collect();
+                let faults = corrupt.into_iter().chain([why.clone()]).collect();
                 return Ok(Some((faults, Loss::default(), Remedy::None(why))));
             }
         };
-        let mut faults: Vec<String> = damaged.into_iter().collect();
+        let mut faults: Vec<String> = corrupt.into_iter().collect();
         faults.extend(found.faults.iter().cloned());
         if faults.is_empty() {
             return Ok(None);
@@ -294,8 +294,8 @@ impl Site {
         found.end_in_doubt |= surviving.end_in_doubt;
         if let Some(fault) = found.missing_end(replica) {
             found.end_in_doubt = true;
-            // The damage of the log says as much.
-            found.faults.extend(replica.damaged.is_none().then_some(fault));
+            // The corruption of the log says as much.
+            found.faults.extend(replica.corrupt.is_none().then_some(fault));
         }
         for entry in &replica.entries {
             let (known, fault) = match self.read_entry(&found.identity, entry).await? {
@@ -310,7 +310,7 @@ impl Site {
         if last.is_some_and(|last| is_reserved(&identity, last)) && found.has_checkpoint {
             found.end_in_doubt = false;
         }
-        if found.end_in_doubt && replica.damaged.is_some() && found.has_checkpoint {
+        if found.end_in_doubt && replica.corrupt.is_some() && found.has_checkpoint {
             found.add_unsealed(&self.context, replica.checkpoint.as_ref()).await?;
         }
         Ok(Ok(found))
@@ -403,19 +403,19 @@ impl Site {
     fn plan(&self, found: Findings, surviving: &SurvivingReplica) -> Result<(Plan, Loss), String> {
         let log_start = found.log_start;
         let Findings { identity, segments, base, head, entries, found, end_in_doubt, .. } = found;
-        let damaged = surviving.replica.damaged;
+        let corrupt = surviving.replica.corrupt;
         let (batches, found): (Vec<FoundBatch>, Vec<Place>) = found.into_iter().unzip();
         let mut mended = mend(base, &entries, &batches, end_in_doubt)
             .map_err(|why| format!("its log contradicts itself: {why}"))?;
         let needs_checkpoint = segments.as_ref().is_some_and(must_close);
         let keeps_entries =
-            matches!(damaged, None | Some(Damage::UnderRepair)) && !mended.changes_entries();
-        let only_closed = damaged.is_none() && !needs_checkpoint && !mended.changes_entries();
+            matches!(corrupt, None | Some(Corruption::UnderRepair)) && !mended.changes_entries();
+        let only_closed = corrupt.is_none() && !needs_checkpoint && !mended.changes_entries();
         let is_placeholder = |entry: &RecoveredEntry| {
             entry.prefix.get(HEAD_BYTES..).is_some_and(|batch| is_placeholder(&identity, batch))
         };
         let may_be_resumed =
-            damaged.is_some() && surviving.replica.entries.iter().any(is_placeholder);
+            corrupt.is_some() && surviving.replica.entries.iter().any(is_placeholder);
         if needs_checkpoint || may_be_resumed || mended.changes_entries() {
             mended.restate_staged(&entries);
         }
@@ -442,7 +442,7 @@ impl Site {
         let terms = [own, last, restated, in_head, self.metadata.image.epochs_max()];
         let term = Term(terms.into_iter().max().unwrap_or_default().0 + TERMS_SKIPPED);
         let log = MendedLog::of(base.index, &entries, &mended.restated);
-        let is_fenced = damaged.is_some();
+        let is_fenced = corrupt.is_some();
         let restated = mended.restated;
         let plan = Plan {
             identity,
@@ -462,7 +462,7 @@ impl Site {
     }
 
     /// Repairs a partition; `wal` is the log of its shard, unless that is not needed, and `aside` the
-    /// directory for its damaged files, if some are replaced. Returns the records that it has had to abort.
+    /// directory for its corrupt files, if some are replaced. Returns the records that it has had to abort.
     pub(super) async fn carry_out(
         &self,
         plan: &Plan,
@@ -478,7 +478,7 @@ impl Site {
         };
         let close = plan.closes();
         if close && !plan.is_fenced {
-            let fenced = wal.fence(owner, Damage::UnderRepair)?;
+            let fenced = wal.fence(owner, Corruption::UnderRepair)?;
             wal.wait_durable(fenced.frame).await?;
         }
         self.restate(plan, wal).await?;
@@ -486,7 +486,7 @@ impl Site {
             segments.repair(aside, close).await?;
         }
         let aborted = if close { self.write_checkpoint(plan, wal).await? } else { Vec::new() };
-        let accepted = wal.accept_damage(owner, plan.term)?;
+        let accepted = wal.accept_corruption(owner, plan.term)?;
         wal.wait_durable(accepted.frame).await?;
         wal.discard_frames();
         Ok(aborted)

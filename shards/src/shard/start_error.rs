@@ -3,9 +3,9 @@
 use std::fmt::Display;
 
 use thiserror::Error;
-use wal::Damage;
+use wal::Corruption;
 
-use crate::shard::controller::rebuild::is_corruption;
+use crate::shard::controller::rebuild::is_disk_corruption;
 use crate::shard::controller::ControllerError;
 use crate::shard::nodes::{replacement, Nodes};
 
@@ -20,24 +20,24 @@ pub enum StartError {
          `chronik-server repair`, or its directory from a backup"
     )]
     MetadataMissing,
-    #[error("the metadata log is damaged: {damage}; {remedy}")]
-    MetadataDamaged { damage: String, remedy: String },
+    #[error("the metadata log is damaged: {corruption}; {remedy}")]
+    MetadataCorrupt { corruption: String, remedy: String },
     #[error("{0}")]
     Log(String),
 }
 
 impl StartError {
     /// The replica of `__meta` is corrupt.
-    pub(super) fn metadata_damaged(damage: &dyn Display, nodes: &Nodes) -> StartError {
-        StartError::with_remedy(damage, true, nodes)
+    pub(super) fn metadata_corrupt(corruption: &dyn Display, nodes: &Nodes) -> StartError {
+        StartError::with_remedy(corruption, true, nodes)
     }
 
     /// The write-ahead log has fenced the replica, which is corrupt or comes from a copy.
-    pub(super) fn metadata_fenced(damage: &Damage, nodes: &Nodes) -> StartError {
-        StartError::with_remedy(damage, is_corruption(damage), nodes)
+    pub(super) fn metadata_fenced(corruption: &Corruption, nodes: &Nodes) -> StartError {
+        StartError::with_remedy(corruption, is_disk_corruption(corruption), nodes)
     }
 
-    fn with_remedy(damage: &dyn Display, is_corrupt: bool, nodes: &Nodes) -> StartError {
+    fn with_remedy(corruption: &dyn Display, is_corrupt: bool, nodes: &Nodes) -> StartError {
         let remedy = match nodes.network() {
             Some(_) if is_corrupt => "start the other nodes, and then this one with heal.refill_replicas = true: it \
                                       fetches the metadata from them, and keeps its partitions. If they are lost for \
@@ -52,6 +52,6 @@ impl StartError {
                 "run `chronik-server repair`, or restore the data directory from a backup".to_owned()
             }
         };
-        StartError::MetadataDamaged { damage: damage.to_string(), remedy }
+        StartError::MetadataCorrupt { corruption: corruption.to_string(), remedy }
     }
 }

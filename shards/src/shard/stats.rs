@@ -95,7 +95,7 @@ impl Stats {
         self.elections_won.get()
     }
 
-    /// A damaged replica has given way to a new one.
+    /// A corrupt replica has given way to a new one.
     pub(crate) fn count_refill(&self) {
         self.refills.set(self.refills.get() + 1);
     }

@@ -321,8 +321,8 @@ impl Run {
         assert!(self.sim.run_until(has_all, TIMEOUT), "it stays behind {target:?}");
     }
 
-    /// Damages the segments of a node that begin behind an offset, each in so many places. Returns those.
-    fn damage_after(&self, node: u64, end: i64, places: u64) -> Vec<(PathBuf, u64)> {
+    /// Corrupts the segments of a node that begin behind an offset, each in so many places. Returns those.
+    fn corrupt_after(&self, node: u64, end: i64, places: u64) -> Vec<(PathBuf, u64)> {
         let disk = self.sim.disk(self.nodes[node as usize - 1]);
         let files = disk.files().into_iter();
         let base = |path: &PathBuf| path.file_stem()?.to_str()?.parse::<i64>().ok();
@@ -330,14 +330,14 @@ impl Run {
         let segments = files.filter(|path| is_segment(path) && base(path) > Some(end));
         let places =
             segments.flat_map(|path| (0..places).map(move |at| (path.clone(), 80 + at * 1_000)));
-        let damaged: Vec<_> = places.filter(|(path, at)| disk.flip_bits(path, *at, 1)).collect();
-        assert!(!damaged.is_empty(), "no segment of {node} begins after {end}");
-        damaged
+        let corrupt: Vec<_> = places.filter(|(path, at)| disk.flip_bits(path, *at, 1)).collect();
+        assert!(!corrupt.is_empty(), "no segment of {node} begins after {end}");
+        corrupt
     }
 
-    fn mend(&self, node: u64, damaged: &[(PathBuf, u64)]) {
+    fn mend(&self, node: u64, corrupt: &[(PathBuf, u64)]) {
         let disk = self.sim.disk(self.nodes[node as usize - 1]);
-        damaged.iter().for_each(|(path, at)| assert!(disk.flip_bits(path, *at, 1)));
+        corrupt.iter().for_each(|(path, at)| assert!(disk.flip_bits(path, *at, 1)));
     }
 
     /// Compares what all have in the end.
@@ -407,7 +407,7 @@ fn a_replica_that_missed_hundreds_of_terms_gets_the_very_same_entries() {
     });
 }
 
-/// What it lacks is damaged on the leader's disk: it gets it from the other replica, and nothing else. The leader
+/// What it lacks is corrupt on the leader's disk: it gets it from the other replica, and nothing else. The leader
 /// may still have it in memory, but not with most seeds.
 #[test]
 fn a_replica_gets_what_its_leader_cannot_read() {
@@ -417,13 +417,13 @@ fn a_replica_gets_what_its_leader_cannot_read() {
         run.send_away(3);
         let (_, end) = run.model.borrow().committed[&3];
         let leader = run.model.borrow().leader;
-        let damaged = run.damage_after(leader, end, 1);
+        let corrupt = run.corrupt_after(leader, end, 1);
         let term = || run.model.borrow().terms.values().max().copied();
         let before = term();
         run.restart(3);
         run.await_all(3);
         replaced.fetch_add(usize::from(term() > before), Ordering::Relaxed);
-        run.mend(leader, &damaged);
+        run.mend(leader, &corrupt);
         run.check(300);
     });
     let replaced = replaced.into_inner();
@@ -437,7 +437,7 @@ fn a_leader_stays_if_nobody_can_read_what_a_replica_lacks() {
         let run = Run::new(seed, false);
         run.send_away(3);
         let (_, end) = run.model.borrow().committed[&3];
-        [1, 2].into_iter().for_each(|id| drop(run.damage_after(id, end, 50)));
+        [1, 2].into_iter().for_each(|id| drop(run.corrupt_after(id, end, 50)));
         run.restart(3);
         let term = || run.model.borrow().terms.values().max().map_or(0, |term| term.0);
         let before = term();

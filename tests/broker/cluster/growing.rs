@@ -47,10 +47,10 @@ pub fn json(port: u16, path: &str) -> Value {
 }
 
 /// Flips a bit in the first batch of each segment below a directory, and counts them.
-pub fn damage_segments(directory: &Path) -> usize {
-    let damage = |path: std::path::PathBuf| {
+pub fn corrupt_segments(directory: &Path) -> usize {
+    let corrupt = |path: std::path::PathBuf| {
         if path.is_dir() {
-            return damage_segments(&path);
+            return corrupt_segments(&path);
         }
         let is_segment = path.extension().is_some_and(|it| it == "log");
         let mut bytes = if is_segment { std::fs::read(&path).unwrap() } else { Vec::new() };
@@ -59,7 +59,7 @@ pub fn damage_segments(directory: &Path) -> usize {
         std::fs::write(&path, bytes).unwrap();
         1
     };
-    std::fs::read_dir(directory).unwrap().map(|entry| damage(entry.unwrap().path())).sum()
+    std::fs::read_dir(directory).unwrap().map(|entry| corrupt(entry.unwrap().path())).sum()
 }
 
 fn produce(port: u16, topic: &str) {
@@ -218,7 +218,7 @@ fn a_copy_waits_for_the_repair_of_its_only_source() {
     produce_lines(first, "orders", &".".repeat(10_000));
     produce(first, "orders");
     one.terminate();
-    assert_eq!(damage_segments(&one.data_dir().join("topics")), 1);
+    assert_eq!(corrupt_segments(&one.data_dir().join("topics")), 1);
     one.restart();
     let mut two = node(second, &["--node-id", "2", "--join", &raft_address(first)]);
     two.wait_until_ready();

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 
-use super::growing::{command, damage_segments, json, node, raft_address, reserve_pair, succeeds};
+use super::growing::{command, corrupt_segments, json, node, raft_address, reserve_pair, succeeds};
 use super::{replicas, tell, TOPIC};
 use crate::load::Load;
 use crate::support::{eventually, Broker};
@@ -52,7 +52,7 @@ impl Operator {
             }
             2 => {
                 self.nodes[id].terminate();
-                assert!(damage_segments(&self.nodes[id].data_dir().join("topics")) > 0);
+                assert!(corrupt_segments(&self.nodes[id].data_dir().join("topics")) > 0);
                 self.nodes[id].restart();
                 self.nodes[id].wait_for_line("the damaged replica is filled again");
                 let scanned = || crate::support::http::get(self.ports[id], "/metrics").body;

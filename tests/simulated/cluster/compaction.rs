@@ -1,4 +1,4 @@
-//! Compaction when replicas differ: one is slow, away, isolated, damaged, or short of space.
+//! Compaction when replicas differ: one is slow, away, isolated, corrupt, or short of space.
 //!
 //! Each test has one compacted partition with a replica on every node. `exactly_once.rs` has the
 //! tests with random faults.

@@ -290,7 +290,7 @@ impl Cluster {
     }
 
     /// Flips a bit in the first batch of each segment file of a broker that does not run. Gives their number.
-    pub fn damage_segments(&self, node: usize) -> usize {
+    pub fn corrupt_segments(&self, node: usize) -> usize {
         let disk = self.disk(node);
         let is_segment = |file: &PathBuf| {
             file.starts_with("/data/topics") && file.extension().is_some_and(|it| it == "log")

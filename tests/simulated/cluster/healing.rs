@@ -1,4 +1,4 @@
-//! Lost disks, damaged replicas and partitions without a majority.
+//! Lost disks, corrupt replicas and partitions without a majority.
 
 use std::time::Duration;
 
@@ -215,19 +215,19 @@ fn a_partition_with_a_majority_is_not_recovered() {
     });
 }
 
-/// Nobody reads the records, so only the scrub can find the damage. Node 1 leads.
+/// Nobody reads the records, so only the scrub can find the corruption. Node 1 leads.
 #[test]
-fn a_damaged_replica_is_found_and_refilled() {
-    for (on, sorted, damaged) in
+fn a_corrupt_replica_is_found_and_refilled() {
+    for (on, sorted, corrupt) in
         [(&[1, 2, 3][..], &[1, 2, 3][..], 1), (&[1, 2], &[1, 2], 1), (&[1, 2], &[1, 2], 2)]
     {
         let cluster = with_partition(6, 3, on, |_| {});
-        cluster.stop(damaged);
-        assert_eq!(cluster.damage_segments(damaged), 1);
-        cluster.revive(damaged);
+        cluster.stop(corrupt);
+        assert_eq!(cluster.corrupt_segments(corrupt), 1);
+        cluster.revive(corrupt);
         cluster.sim.run_for(30 * SECOND);
         cluster.client(move |client| async move {
-            let metrics = client.request(damaged, "GET", "/metrics").await;
+            let metrics = client.request(corrupt, "GET", "/metrics").await;
             let refilled = |line: &&str| {
                 line.starts_with("chronik_replicas_refilled_total") && line.ends_with(" 1")
             };
@@ -238,19 +238,19 @@ fn a_damaged_replica_is_found_and_refilled() {
 }
 
 #[test]
-fn two_damaged_replicas_of_three_are_refilled_one_after_the_other() {
+fn two_corrupt_replicas_of_three_are_refilled_one_after_the_other() {
     let cluster = with_partition(8, 3, &[1, 2, 3], |_| {});
-    damage(&cluster, &[1, 2]);
+    corrupt_replicas(&cluster, &[1, 2]);
     cluster.sim.run_for(50 * SECOND);
     cluster.client(|client| async move { client.whole(&[1, 2, 3], 5).await });
 }
 
-/// Only the damage on node 1 is found at first, because nobody reads on node 2.
+/// Only the corruption on node 1 is found at first, because nobody reads on node 2.
 #[test]
-fn a_damaged_replica_stays_if_the_other_one_only_seems_whole() {
+fn a_corrupt_replica_stays_if_the_other_one_only_seems_whole() {
     let cluster =
         with_partition(9, 3, &[1, 2], |options| options.healing.scan_bytes_per_second = 0);
-    damage(&cluster, &[1, 2]);
+    corrupt_replicas(&cluster, &[1, 2]);
     cluster.client(|client| async move {
         client.in_sync(1, "spread", &[1, 2]).await;
         assert_ne!(client.fetch(1, "spread", 0, 0, 11).await.code, 0);
@@ -288,22 +288,22 @@ fn a_node_that_returns_while_it_is_given_up_keeps_its_partitions() {
     cluster.client(|client| async move { client.whole(&[3], 5).await });
 }
 
-fn damage(cluster: &Cluster, nodes: &[usize]) {
+fn corrupt_replicas(cluster: &Cluster, nodes: &[usize]) {
     nodes.iter().for_each(|node| cluster.stop(*node));
     for node in nodes {
-        assert_eq!(cluster.damage_segments(*node), 1);
+        assert_eq!(cluster.corrupt_segments(*node), 1);
         cluster.restart(*node);
     }
 }
 
 /// Each of them may have what the others cannot read.
 #[test]
-fn damaged_replicas_stay_without_a_whole_one_or_if_a_setting_says_so() {
+fn corrupt_replicas_stay_without_a_whole_one_or_if_a_setting_says_so() {
     let settings: [(Tune, &[usize]); 2] =
         [(|_| {}, &[1, 2, 3]), (|options| options.healing.refill_replicas = false, &[1])];
-    for (tune, damaged) in settings {
+    for (tune, corrupt) in settings {
         let cluster = with_partition(7, 3, &[3, 1, 2], tune);
-        damage(&cluster, damaged);
+        corrupt_replicas(&cluster, corrupt);
         cluster.sim.run_for(40 * SECOND);
         cluster.client(|client| async move {
             assert!(client.request(1, "GET", "/health").await.contains("cannot be read"));
@@ -348,7 +348,7 @@ fn corrupt_while_third_lags(seed: u64, is_mutated: bool) {
     if is_mutated {
         cluster.sim.mutate(Mutation::RefillWithoutCopies);
     }
-    damage(&cluster, &[2]);
+    corrupt_replicas(&cluster, &[2]);
     cluster.sim.run_for(25 * SECOND);
     cluster.client(|client| async move {
         let health = client.request(2, "GET", "/health").await;
@@ -377,7 +377,7 @@ fn a_node_is_not_given_up_while_another_replica_lags() {
 #[test]
 fn a_corrupt_replica_keeps_its_segments_until_its_successor_has_caught_up() {
     let cluster = with_partition(14, 3, &[1, 2, 3], |_| {});
-    damage(&cluster, &[2]);
+    corrupt_replicas(&cluster, &[2]);
     let is_set_aside = |_: &_| segments_in(&cluster, 2, REPLACED) > 0;
     assert!(cluster.sim.run_until(is_set_aside, 40 * SECOND));
     [1, 3].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));
@@ -400,7 +400,7 @@ fn a_reassignment_does_not_remove_the_last_intact_replica() {
     for on in [&[1, 2][..], &[1, 2, 3]] {
         let cluster =
             with_partition(15, 3, on, |options| options.healing.scan_bytes_per_second = 0);
-        damage(&cluster, &[2]);
+        corrupt_replicas(&cluster, &[2]);
         cluster.client(|client| async move {
             client.acquainted(3).await;
             client.assign(1, "spread", 0, &[2]).await;
@@ -415,7 +415,7 @@ fn a_reassignment_does_not_remove_the_last_intact_replica() {
 fn a_reassignment_to_a_corrupt_replica_finishes_although_a_leaving_one_is_corrupt_too() {
     let cluster =
         with_partition(18, 3, &[1, 2, 3], |options| options.healing.scan_bytes_per_second = 0);
-    damage(&cluster, &[2, 3]);
+    corrupt_replicas(&cluster, &[2, 3]);
     cluster.client(|client| async move {
         client.acquainted(3).await;
         client.in_sync(1, "spread", &[1, 2, 3]).await;
@@ -434,7 +434,7 @@ fn a_reassignment_to_a_corrupt_replica_finishes_although_a_leaving_one_is_corrup
 #[test]
 fn a_partition_whose_replicas_are_all_corrupt_can_shrink_and_keeps_their_segments() {
     let cluster = with_partition(16, 3, &[1, 2], |_| {});
-    damage(&cluster, &[1, 2]);
+    corrupt_replicas(&cluster, &[1, 2]);
     cluster.sim.run_for(20 * SECOND);
     cluster.client(|client| async move {
         client.assign(1, "spread", 0, &[1]).await;

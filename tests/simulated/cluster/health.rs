@@ -103,7 +103,7 @@ fn other_nodes_report_reads_that_keep_failing_on_one() {
     });
     cluster.sim.run_for(SECOND);
     cluster.stop(2);
-    assert_eq!(cluster.damage_segments(2), 1);
+    assert_eq!(cluster.corrupt_segments(2), 1);
     cluster.revive(2);
     cluster.client(|client| async move {
         client.leaders(1, "spread").await;

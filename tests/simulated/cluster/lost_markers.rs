@@ -178,13 +178,13 @@ fn a_transaction_waits_for_its_coordinator() {
 
 /// The coordinator knows only the later transaction.
 #[test]
-fn a_damaged_replica_that_is_given_up_passes_on_its_marker() {
+fn a_corrupt_replica_that_is_given_up_passes_on_its_marker() {
     let mut stage = Stage::new(5, &[1, 2, 3, 4], &[5], false);
     stage.run(&[Send("doubt")]).unwrap();
     stage.crash(&[2]);
     stage.run(&[Commit, Send("lost"), Abort]).unwrap();
     stage.cluster.stop(3);
-    assert_eq!(stage.cluster.damage_segments(3), 1);
+    assert_eq!(stage.cluster.corrupt_segments(3), 1);
     stage.cluster.revive(3);
     stage
         .cluster

@@ -133,8 +133,8 @@ fn an_intact_replica_leads_even_if_the_corrupt_one_is_not_replaced() {
 }
 
 #[test]
-fn mutation_read_error_is_no_damage() {
-    let mutation = Mutation::ReadErrorIsNoDamage;
+fn mutation_read_error_is_not_corruption() {
+    let mutation = Mutation::ReadErrorIsNotCorruption;
     assert_revealed(mutation, 8, &["STUCK"], |seed| {
         bad_sectors(seed, [Reader::Consumer, Reader::Follower][seed as usize % 2], Some(mutation))
     });

@@ -211,7 +211,7 @@ fn a_corrupt_leader_is_refilled_from_the_spare() {
         }
     });
     cluster.stop(1);
-    assert_eq!(cluster.damage_segments(1), 1);
+    assert_eq!(cluster.corrupt_segments(1), 1);
     cluster.revive(1);
     cluster.sim.run_for(Duration::from_secs(60));
     assert_eq!(cluster.ask(async |client| client.fetch(1, "spread", 0, 0, 11).await.records), 5);

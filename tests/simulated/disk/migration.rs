@@ -283,7 +283,7 @@ fn a_full_disk_leaves_the_directory_to_the_old_release_and_little_space_is_enoug
 }
 
 #[test]
-fn a_damaged_or_mixed_directory_is_refused_and_stays_as_it_is() {
+fn a_corrupt_or_mixed_directory_is_refused_and_stays_as_it_is() {
     let old = OldDirectory::load("node-stopped");
     let of_log = |path: &&PathBuf| {
         path.starts_with("/data/wal/1/1") && path.extension().is_some_and(|it| it == "wal")

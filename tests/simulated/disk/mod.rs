@@ -5,7 +5,7 @@
 //! `CHRONIK_POINTS` is how many points of a run the power is cut at (80).
 
 mod author;
-mod damage;
+mod corruption;
 mod given_up;
 mod known;
 mod migration;
@@ -22,7 +22,7 @@ use rt::sim::CrashKind;
 
 use crate::length::short_or_long;
 use author::{Size, CLIENTS};
-use damage::{Damage, Ground, Kind, Table, Twins};
+use corruption::{Corruption, Ground, Kind, Table, Twins};
 use reader::{Fate, Outcome, Plan};
 
 fn number(name: &str) -> Option<usize> {
@@ -30,33 +30,34 @@ fn number(name: &str) -> Option<usize> {
 }
 
 #[test]
-fn damage_is_refused_or_repaired_and_never_served() {
+fn corruption_is_refused_or_repaired_and_never_served() {
     let size = Size { records: 150, producers: 250, commits: 20, topics: 4, alterations: 520 };
     let ground = Ground::new(1, size);
-    let whole = ground.undamaged(1);
+    let whole = ground.uncorrupted(1);
     assert!(whole.is_whole(), "{whole:?}");
     for kind in Kind::ALL {
         assert!(ground.count(kind) > 0, "the run leaves no {kind:?}");
     }
     let (mut table, mut wrong) = (Table::default(), Vec::new());
     let (more, step) = number("CHRONIK_DAMAGE").map_or((1, short_or_long(11, 2)), |more| (more, 1));
-    for (seed, (path, kind, damage)) in ground.cases(more).into_iter().enumerate().step_by(step) {
-        let outcome = ground.run(&path, &damage, seed as u64, Plan::default());
+    for (seed, (path, kind, corruption)) in ground.cases(more).into_iter().enumerate().step_by(step)
+    {
+        let outcome = ground.run(&path, &corruption, seed as u64, Plan::default());
         if let Some(what) = outcome.wrong() {
-            println!("{path}, {damage:?}: {what}");
-            wrong.push(format!("{path}, {damage:?}: {what}"));
+            println!("{path}, {corruption:?}: {what}");
+            wrong.push(format!("{path}, {corruption:?}: {what}"));
         }
         if std::env::var_os("CHRONIK_DAMAGE_SAID").is_some() {
             match &outcome {
-                Outcome::NotStarted(text) => println!("{path} {damage:?}: no start: {text}"),
+                Outcome::NotStarted(text) => println!("{path} {corruption:?}: no start: {text}"),
                 Outcome::Serves { fates, said } => {
                     let bad: Vec<_> = fates.iter().filter(|f| f.1 != reader::Fate::Whole).collect();
-                    println!("{path} {damage:?}: {bad:?} {said:#?}");
+                    println!("{path} {corruption:?}: {bad:?} {said:#?}");
                 }
                 Outcome::Wrong(_) => {}
             }
         }
-        table.add(kind, &damage, &outcome);
+        table.add(kind, &corruption, &outcome);
     }
     println!("{}", table.text());
     assert!(wrong.is_empty(), "{} cases: {}", wrong.len(), wrong[0]);
@@ -76,20 +77,20 @@ fn segments_of_other_partitions_are_told_from_their_own() {
     }
     let mut wrong = Vec::new();
     for (seed, Twins { paths: [first, second], active }) in twins.iter().enumerate() {
-        let copy = |from: &String| Damage::Copy { from: from.clone() };
-        let swap = Damage::Swap { with: second.clone() };
+        let copy = |from: &String| Corruption::Copy { from: from.clone() };
+        let swap = Corruption::Swap { with: second.clone() };
         let cases = [(first, swap, 2), (first, copy(second), 1), (second, copy(first), 1)];
-        for (path, damage, damaged) in cases {
-            let outcome = ground.run(path, &damage, seed as u64, Plan::default());
+        for (path, corruption, corrupted) in cases {
+            let outcome = ground.run(path, &corruption, seed as u64, Plan::default());
             let refused = match &outcome {
                 Outcome::Serves { fates, .. } => {
                     fates.iter().filter(|(_, fate)| matches!(fate, Fate::Refused(_))).count()
                 }
                 _ => 0,
             };
-            if refused != damaged {
+            if refused != corrupted {
                 let outcome = outcome.wrong().unwrap_or_else(|| format!("{outcome:?}"));
-                wrong.push(format!("{path}, active: {active}, {damage:?}: {outcome}"));
+                wrong.push(format!("{path}, active: {active}, {corruption:?}: {outcome}"));
             }
         }
     }
@@ -107,7 +108,7 @@ fn a_partition_that_only_the_lost_log_knew_is_not_begun_anew() {
     assert!(!logs.is_empty(), "shard 1 has a log");
     for (seed, path) in logs.iter().enumerate() {
         for plan in [Plan::default(), Plan { cut_after: true, ..Plan::default() }] {
-            let outcome = ground.run(path, &Damage::Empty, seed as u64, plan);
+            let outcome = ground.run(path, &Corruption::Empty, seed as u64, plan);
             assert_eq!(outcome.wrong(), None, "{path}, {plan:?}");
             assert!(
                 matches!(outcome, Outcome::Serves { .. }) && !outcome.is_whole(),
@@ -127,7 +128,7 @@ fn an_interrupted_start_does_not_forget_what_was_lost() {
     let path = logs.iter().find(|path| path.contains("/wal/1/1/")).expect("shard 1 has a log");
     for operation in (1..=80).step_by(number("CHRONIK_DAMAGE").map_or(2, |_| 1)) {
         let plan = Plan { cut_at: Some(operation), ..Plan::default() };
-        let outcome = ground.run(path, &Damage::Empty, operation, plan);
+        let outcome = ground.run(path, &Corruption::Empty, operation, plan);
         assert_eq!(outcome.wrong(), None, "cut at operation {operation}");
         assert!(
             matches!(outcome, Outcome::Serves { .. }) && !outcome.is_whole(),
@@ -154,7 +155,7 @@ fn a_power_cut_at_any_operation_loses_nothing_acknowledged() {
     for point in 0..points {
         let at = operations * point / points;
         assert!(sim.run_until(|sim| sim.disk(node).operations() >= at, limit));
-        pointers += usize::from(!pointers::live(&damage::contents(&sim, node)).is_empty());
+        pointers += usize::from(!pointers::live(&corruption::contents(&sim, node)).is_empty());
         let image = sim.disk(node).after(CrashKind::PowerCut, point);
         let plan =
             Plan { cut_at: (point % 3 == 1).then_some(1 + point % 40), cut_after: point % 3 == 2 };

@@ -92,7 +92,7 @@ impl Ground {
         files.filter(|path| path.ends_with(".log")).find(of_topic)
     }
 
-    /// The damaged topic's first partition is offline; the other topic is not.
+    /// The corrupt topic's first partition is offline; the other topic is not.
     pub fn is_offline(&self) {
         self.client(async |client| {
             let end = client.list_offset(TOPICS[0], 0, -1).await?;
@@ -130,7 +130,7 @@ fn an_offline_partition_is_left_as_it_is() {
     let path = ground.segment(1).expect("it was flushed");
     let whole = disk.read_file(&path).expect("it is there");
     assert!(disk.truncate_file(&path, whole.len() as u64 / 2));
-    let damaged = disk.read_file(&path);
+    let corrupted = disk.read_file(&path);
     ground.sim.restart(ground.node);
     // At first the metadata's checkpoint does not know the topic.
     for _ in 0..2 {
@@ -149,7 +149,7 @@ fn an_offline_partition_is_left_as_it_is() {
         ground.is_offline();
         // Some rounds of flushes.
         ground.sim.run_for(Duration::from_secs(12));
-        assert!(disk.read_file(&path) == damaged, "its file has changed");
+        assert!(disk.read_file(&path) == corrupted, "its file has changed");
         ground.restart();
     }
     ground.client(async |client| {
@@ -164,7 +164,7 @@ fn an_offline_partition_is_left_as_it_is() {
     ground.restart();
     ground.is_offline();
     ground.sim.run_for(Duration::from_secs(12));
-    assert!(disk.read_file(&path) == damaged, "its file has changed");
+    assert!(disk.read_file(&path) == corrupted, "its file has changed");
     // With its file it is whole again, so the log has not lost its part either.
     ground.sim.crash(ground.node, CrashKind::Kill);
     assert!(disk.write_file(&path, &whole));

@@ -1,7 +1,7 @@
-//! What an operator's repair makes of a damaged disk: every partition is served again, with all records
+//! What an operator's repair makes of a corrupt disk: every partition is served again, with all records
 //! that could be read, and clients pass over the others.
 //!
-//! `CHRONIK_REPAIRS` is how many of the damaged disks are repaired (50).
+//! `CHRONIK_REPAIRS` is how many of the corrupt disks are repaired (50).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,12 +17,12 @@ use net::records::DecompressedRecords;
 use rt::sim::{CrashKind, DiskImage, Simulation};
 use rt::Shard;
 use shards::metadata::NodeId;
-use shards::repair::{DamagedPartition, Remedy, Site};
+use shards::repair::{CorruptPartition, Remedy, Site};
 use wal::Flush;
 
 use crate::connection::{Broken, Connection, PRODUCE_VERSION};
 use crate::disk::author::{self, Refusal, Size, FIRST_MS, PORT, SHARDS};
-use crate::disk::damage::{Damage, Ground, Kind};
+use crate::disk::corruption::{Corruption, Ground, Kind};
 use crate::disk::known::{Known, PARTITIONS, TOPIC};
 use crate::disk::number;
 use crate::disk::offline;
@@ -45,17 +45,17 @@ struct Told {
 }
 
 impl Told {
-    fn new(damaged: &DamagedPartition) -> Told {
-        let hopeless = match &damaged.remedy {
+    fn new(corrupted: &CorruptPartition) -> Told {
+        let hopeless = match &corrupted.remedy {
             Remedy::Repair(_) => None,
             Remedy::None(why) => Some(why.clone()),
         };
         Told {
-            topic: damaged.topic.to_string(),
-            partition: damaged.partition,
-            faults: damaged.faults.clone(),
-            lost: damaged.loss.lost.clone(),
-            reserved: damaged.loss.reserved.clone(),
+            topic: corrupted.topic.to_string(),
+            partition: corrupted.partition,
+            faults: corrupted.faults.clone(),
+            lost: corrupted.loss.lost.clone(),
+            reserved: corrupted.loss.reserved.clone(),
             hopeless,
         }
     }
@@ -74,10 +74,10 @@ async fn attempt(shard: &Shard) -> Outcome {
     let data = shard.open_dir("/data").await.map_err(|error| text(&error))?;
     let site = Site::open(shard, (&data).into(), NodeId(1)).await.map_err(|error| text(&error))?;
     let Some(site) = site else { return Ok(Vec::new()) };
-    let damaged = site.survey().await.map_err(|error| text(&error))?;
+    let corrupted = site.survey().await.map_err(|error| text(&error))?;
     let options = author::broker_options().wal_options(site.shards(), Flush::Fdatasync);
-    site.repair(&damaged, options).await.map_err(|error| text(&error))?;
-    Ok(damaged.iter().map(Told::new).collect())
+    site.repair(&corrupted, options).await.map_err(|error| text(&error))?;
+    Ok(corrupted.iter().map(Told::new).collect())
 }
 
 /// Repairs a disk; what was said, and the disk after it. With `cut`, power is lost at that operation,
@@ -244,9 +244,9 @@ fn check(known: &Known, told: &[Told], served: &Served) -> Result<(), String> {
     Ok(())
 }
 
-fn run(ground: &Ground, path: &str, damage: &Damage, seed: u64) -> Result<String, String> {
-    let damaged = ground.damaged(path, damage);
-    let (told, repaired, _) = repair(&damaged, seed, None);
+fn run(ground: &Ground, path: &str, corruption: &Corruption, seed: u64) -> Result<String, String> {
+    let corrupted = ground.corrupted(path, corruption);
+    let (told, repaired, _) = repair(&corrupted, seed, None);
     let told = match told.expect("it ended") {
         Ok(told) => told,
         // Without a log, or the metadata, there is nothing to go by.
@@ -279,7 +279,7 @@ fn run(ground: &Ground, path: &str, damage: &Damage, seed: u64) -> Result<String
 const SIZE: Size = Size { records: 150, producers: 250, commits: 20, topics: 4, alterations: 0 };
 
 #[test]
-fn damaged_partitions_are_served_again() {
+fn corrupt_partitions_are_served_again() {
     let ground = Ground::new(1, SIZE);
     let mut cases = ground.cases(1);
     cases.retain(|(_, kind, _)| {
@@ -287,8 +287,8 @@ fn damaged_partitions_are_served_again() {
     });
     let step = (cases.len() / number("CHRONIK_REPAIRS").unwrap_or(50)).max(1);
     let (mut outcomes, mut wrong) = (BTreeMap::new(), Vec::new());
-    for (seed, (path, kind, damage)) in cases.into_iter().enumerate().step_by(step) {
-        let run = || run(&ground, &path, &damage, seed as u64);
+    for (seed, (path, kind, corruption)) in cases.into_iter().enumerate().step_by(step) {
+        let run = || run(&ground, &path, &corruption, seed as u64);
         let outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().cloned();
             Err(format!("panic: {}", text.unwrap_or_default()))
@@ -296,8 +296,8 @@ fn damaged_partitions_are_served_again() {
         match outcome {
             Ok(outcome) => *outcomes.entry((kind, outcome)).or_insert(0) += 1,
             Err(what) => {
-                println!("{path}, {damage:?}: {what}");
-                wrong.push(format!("{path}, {damage:?}: {what}"));
+                println!("{path}, {corruption:?}: {what}");
+                wrong.push(format!("{path}, {corruption:?}: {what}"));
             }
         }
     }
@@ -309,15 +309,15 @@ fn damaged_partitions_are_served_again() {
 #[test]
 fn an_interrupted_repair_loses_nothing() {
     let ground = Ground::new(1, SIZE);
-    let cut = Damage::Truncate { length: 8192 };
-    let zeros = Damage::ZeroFrom { position: 8192 };
-    for (kind, damage) in [(Kind::Segment, &cut), (Kind::Log, &zeros)] {
-        let (path, damaged, repaired, operations) = costly(&ground, kind, damage);
+    let cut = Corruption::Truncate { length: 8192 };
+    let zeros = Corruption::ZeroFrom { position: 8192 };
+    for (kind, corruption) in [(Kind::Segment, &cut), (Kind::Log, &zeros)] {
+        let (path, corrupted, repaired, operations) = costly(&ground, kind, corruption);
         let kept = serve(&repaired, ground.known(), 1).expect("it starts");
         let points = crate::disk::number("CHRONIK_POINTS").unwrap_or(12) as u64;
         for point in 0..points.min(operations) {
             let cut = 1 + operations * point / points.min(operations);
-            let (_, left, _) = repair(&damaged, point, Some(cut));
+            let (_, left, _) = repair(&corrupted, point, Some(cut));
             // With the same seed, it would draw the names of the spare files that the first one has left.
             let (again, left, _) = repair(&left, points + point, None);
             let Some(Ok(again)) = again else { panic!("{path}, cut at {cut}: {again:?}") };
@@ -333,18 +333,22 @@ fn an_interrupted_repair_loses_nothing() {
     }
 }
 
-/// A damaged disk whose repair replaces something, and how it ends if nothing interrupts it.
-fn costly(ground: &Ground, kind: Kind, damage: &Damage) -> (String, DiskImage, DiskImage, u64) {
+/// A corrupt disk whose repair replaces something, and how it ends if nothing interrupts it.
+fn costly(
+    ground: &Ground,
+    kind: Kind,
+    corruption: &Corruption,
+) -> (String, DiskImage, DiskImage, u64) {
     for path in ground.of(kind).into_iter().rev() {
-        let damaged = ground.damaged(path, damage);
-        if let (Some(Ok(told)), repaired, operations) = repair(&damaged, 1, None) {
+        let corrupted = ground.corrupted(path, corruption);
+        if let (Some(Ok(told)), repaired, operations) = repair(&corrupted, 1, None) {
             let costs = |told: &Told| !told.lost.is_empty() || told.reserved.is_some();
             if told.iter().any(|told| told.topic == TOPIC && costs(told)) {
-                return (path.clone(), damaged, repaired, operations);
+                return (path.clone(), corrupted, repaired, operations);
             }
         }
     }
-    panic!("no {kind:?} costs anything when there is {damage:?}");
+    panic!("no {kind:?} costs anything when there is {corruption:?}");
 }
 
 /// A checkpoint remembers how far the log was committed. If the last of these entries are lost, a repair

@@ -141,7 +141,7 @@ fn a_topic_is_deleted_while_the_groups_cannot_be_read() {
         assert_eq!(delete(client).await, 0);
         create(client).await;
     });
-    // It is the damage that this is about.
+    // It is the corruption that this is about.
     let request =
         OffsetFetchRequest::default().with_group_id(requests::text(GROUP)).with_topics(None);
     let response = run_client(&sim, address, async move |_, client| client.call(&request, 6).await);

@@ -27,7 +27,7 @@ pub type Shared = Rc<RefCell<History>>;
 /// What a finding is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// What was acknowledged is gone, or the broker itself gives it up as damaged.
+    /// What was acknowledged is gone, or the broker itself gives it up as corrupt.
     Lost,
     /// What an idempotent producer sent stands in the log twice.
     Doubled,

@@ -194,7 +194,7 @@ async fn broker(shard: Shard, options: Arc<Options>, history: Shared, stop: Rc<C
                 StartError::Layout(LayoutError::Lost { .. })
                     | StartError::Shard(
                         lifecycle::StartError::MetadataMissing
-                            | lifecycle::StartError::MetadataDamaged { .. }
+                            | lifecycle::StartError::MetadataCorrupt { .. }
                     )
             );
             history.borrow_mut().failed_starts.push((gives_up, error.to_string()));

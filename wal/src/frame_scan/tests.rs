@@ -70,8 +70,8 @@ impl Disk {
     }
 }
 
-fn corrupt(frame: u64, file: u64, block: u64) -> Damage {
-    Damage::CorruptFrame {
+fn corrupt(frame: u64, file: u64, block: u64) -> Corruption {
+    Corruption::CorruptFrame {
         frame: FrameNumber(frame),
         file: FileSequence(file),
         position: block * BLOCK_BYTES,
@@ -84,7 +84,7 @@ fn an_empty_directory_and_an_empty_file_hold_nothing() {
     assert_eq!((numbers.len(), verdict.last), (0, FrameNumber(0)));
     let (numbers, verdict) = Disk::new().file(1, Some(0)).scan();
     assert_eq!((numbers.len(), verdict.last), (0, FrameNumber(0)));
-    assert_eq!((verdict.damage, verdict.torn), (vec![], None));
+    assert_eq!((verdict.corruption, verdict.torn), (vec![], None));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn frames_go_on_in_the_next_file() {
     assert_eq!(numbers, [5, 6, 7]);
     assert_eq!(verdict.last, FrameNumber(7));
     assert_eq!((verdict.frames, verdict.end), (vec![2, 1, 0], (1, 2 * BLOCK_BYTES)));
-    assert_eq!((verdict.damage, verdict.torn), (vec![], None));
+    assert_eq!((verdict.corruption, verdict.torn), (vec![], None));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_bad_last_frame_is_a_torn_tail() {
     let disk = Disk::new().file(7, Some(0)).put(1, 1).put(2, 2).spoil(0, 2);
     let (numbers, verdict) = disk.scan();
     assert_eq!((numbers, verdict.last), (vec![1], FrameNumber(1)));
-    assert_eq!((verdict.damage, verdict.torn), (vec![], Some(BadFrame::Checksum)));
+    assert_eq!((verdict.corruption, verdict.torn), (vec![], Some(BadFrame::Checksum)));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_bad_first_frame_of_the_last_file_is_a_torn_tail() {
     let disk = Disk::new().file(7, Some(0)).put(1, 1).file(8, None).put(1, 2).spoil(1, 1);
     let (numbers, verdict) = disk.file(9, None).scan();
     assert_eq!((numbers, verdict.last), (vec![1], FrameNumber(1)));
-    assert_eq!(verdict.damage, vec![]);
+    assert_eq!(verdict.corruption, vec![]);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_bad_frame_before_a_good_one_is_corruption() {
     let disk = Disk::new().file(7, Some(0)).put(1, 1).put(2, 2).put(3, 3).spoil(0, 2);
     let (numbers, verdict) = disk.scan();
     assert_eq!((numbers, verdict.last), (vec![1, 3], FrameNumber(3)));
-    assert_eq!((verdict.damage, verdict.torn), (vec![corrupt(2, 7, 2)], None));
+    assert_eq!((verdict.corruption, verdict.torn), (vec![corrupt(2, 7, 2)], None));
 }
 
 #[test]
@@ -126,21 +126,21 @@ fn corruption_is_found_across_files_and_bad_headers() {
     // The whole of frame 2 is gone, and its length with it.
     let disk = Disk::new().file(7, Some(0)).put(1, 1).file(8, None).put(1, 3);
     let (numbers, verdict) = disk.scan();
-    assert_eq!((numbers, verdict.damage), (vec![1, 3], vec![corrupt(2, 7, 2)]));
+    assert_eq!((numbers, verdict.corruption), (vec![1, 3], vec![corrupt(2, 7, 2)]));
     let disk = Disk::new().file(7, Some(0)).put(1, 1).put(2, 2).file(8, None).put(1, 3).put(2, 4);
     let (numbers, verdict) = disk.spoil(1, 1).scan();
     assert_eq!((numbers, verdict.last), (vec![1, 2, 4], FrameNumber(4)));
-    assert_eq!(verdict.damage, vec![corrupt(3, 7, 3)]);
+    assert_eq!(verdict.corruption, vec![corrupt(3, 7, 3)]);
 }
 
 #[test]
 fn the_first_frame_of_all_can_be_missed() {
     let disk = Disk::new().file(7, None).put(1, 5).put(2, 6).spoil(0, 1);
     let (numbers, verdict) = disk.scan();
-    assert_eq!((numbers, verdict.damage.len()), (vec![6], 1));
+    assert_eq!((numbers, verdict.corruption.len()), (vec![6], 1));
     let disk = Disk::new().file(7, None).put(1, 5).spoil(0, 1).file(8, Some(5)).put(1, 6);
     let (numbers, verdict) = disk.scan();
-    assert_eq!((numbers, verdict.damage.len()), (vec![6], 1));
+    assert_eq!((numbers, verdict.corruption.len()), (vec![6], 1));
 }
 
 #[test]
@@ -149,10 +149,10 @@ fn a_frame_that_recovery_did_not_see_is_void() {
     let disk = Disk::new().file(7, Some(0)).put(1, 1).put(2, 2).file(8, Some(1));
     let (numbers, verdict) = disk.scan();
     assert_eq!((numbers, verdict.last), (vec![1], FrameNumber(1)));
-    assert_eq!(verdict.damage, vec![]);
+    assert_eq!(verdict.corruption, vec![]);
     let disk = Disk::new().file(7, Some(0)).put(1, 1).put(2, 2).file(8, Some(1)).put(1, 2);
     let (numbers, verdict) = disk.file(9, None).put(1, 3).scan();
-    assert_eq!((numbers, verdict.damage), (vec![1, 2, 3], vec![]));
+    assert_eq!((numbers, verdict.corruption), (vec![1, 2, 3], vec![]));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_base_declares_durable_what_recovery_replayed() {
     let disk = Disk::new().file(7, Some(0)).put(1, 1).put(2, 2).spoil(0, 2).file(8, Some(2));
     let (numbers, verdict) = disk.scan();
     assert_eq!((numbers, verdict.last), (vec![1], FrameNumber(2)));
-    assert_eq!(verdict.damage, vec![corrupt(2, 7, 2)]);
+    assert_eq!(verdict.corruption, vec![corrupt(2, 7, 2)]);
 }
 
 #[test]
@@ -168,11 +168,11 @@ fn a_missing_file_is_named() {
     let disk = Disk::new().file(7, Some(0)).put(1, 1).file(9, None).put(1, 3);
     let (numbers, verdict) = disk.scan();
     assert_eq!(numbers, [1, 3]);
-    assert_eq!(verdict.damage, [Damage::MissingFile { file: FileSequence(8) }]);
+    assert_eq!(verdict.corruption, [Corruption::MissingFile { file: FileSequence(8) }]);
     // Frames say that file 7 is needed.
     let disk = Disk::new().file(8, None).put(1, 2);
     let (_, verdict) = disk.scan();
-    assert_eq!((verdict.damage, verdict.oldest_file), (vec![], FileSequence(7)));
+    assert_eq!((verdict.corruption, verdict.oldest_file), (vec![], FileSequence(7)));
 }
 
 #[test]
@@ -192,6 +192,6 @@ fn every_spoilt_block_is_either_harmless_or_seen() {
         }
         let (numbers, verdict) = disk.spoil(0, spoilt).scan();
         assert_eq!(numbers.len(), 6);
-        assert_eq!(verdict.damage.len(), usize::from(spoilt < 7), "block {spoilt}");
+        assert_eq!(verdict.corruption.len(), usize::from(spoilt < 7), "block {spoilt}");
     }
 }

@@ -139,7 +139,7 @@ fn a_start_with_another_budget_may_be_interrupted() {
                 let many = WalOptions { budget_bytes: 16 * LARGE.file_bytes, ..LARGE };
                 let options = if start <= 2 { many } else { OPTIONS };
                 let (wal, recovered) = open_with(&shard, options).await.expect("the log opens");
-                assert_eq!(recovered.report.damage, [], "{operations} operations");
+                assert_eq!(recovered.report.corruption, [], "{operations} operations");
                 // The second one only begins a file, and one more is prepared.
                 if start != 2 {
                     vote(&wal, 1, start, 0).unwrap();

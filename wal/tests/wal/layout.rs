@@ -109,10 +109,10 @@ async fn check(shard: &Shard, data: &Dir, layout: &Layout, model: &Rc<RefCell<Mo
         let dir = layout.wal_dir(data, number).await.expect("a folder");
         let opened = Wal::open(shard, dir, settings(layout.shards), layout.identity(number)).await;
         let (wal, recovered) = opened.expect("the log opens");
-        assert_eq!(recovered.report.damage, []);
+        assert_eq!(recovered.report.corruption, []);
         for (owner, replica) in &recovered.replicas {
             assert_eq!(shard_of(*owner, layout.shards), number, "{owner} is on a wrong shard");
-            assert_eq!(replica.damaged, None);
+            assert_eq!(replica.corrupt, None);
             model.borrow_mut().took(*owner, replica);
             for entry in &replica.entries {
                 let body = wal.read(entry.location).await.expect("a body");
@@ -260,7 +260,7 @@ fn an_old_layout_is_refused_and_nothing_is_removed() {
 }
 
 #[test]
-fn a_damaged_log_keeps_its_shards_until_the_damage_is_dealt_with() {
+fn a_corrupt_log_keeps_its_shards_until_the_corruption_is_dealt_with() {
     rt::sim::run(1, |shard| async move {
         let data = shard.create_dir("/data").await.unwrap();
         let layout = Layout::open(&shard, &(&data).into(), 1).await.unwrap();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use chronik_wal::{Damage, FileSequence, FrameNumber, Recovered, WalError};
+use chronik_wal::{Corruption, FileSequence, FrameNumber, Recovered, WalError};
 use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 
 use crate::common::{checkpoint, entry, finish, open, open_with, owner, vote, OPTIONS};
@@ -96,20 +96,20 @@ impl Ground {
 
     /// Everyone is fenced, for this reason. Starts are told of the loss until one has dealt with it,
     /// and there is no replica but those that were.
-    fn is_lost(&self, damage: Damage) {
-        for (settles, lost) in [(false, Some(damage)), (true, Some(damage)), (true, None)] {
+    fn is_lost(&self, corruption: Corruption) {
+        for (settles, lost) in [(false, Some(corruption)), (true, Some(corruption)), (true, None)] {
             self.settles.set(settles);
             let opened = self.start().expect("it opens");
             assert_eq!(opened.report.lost, lost);
             let all: Vec<_> = opened.replicas.keys().collect();
             assert_eq!(all, [&owner(1)]);
-            assert_eq!(opened.replicas[&owner(1)].damaged, Some(damage));
+            assert_eq!(opened.replicas[&owner(1)].corrupt, Some(corruption));
         }
     }
 
     fn is_whole(&self) {
         let recovered = self.start().expect("it opens");
-        assert_eq!(recovered.report.damage, []);
+        assert_eq!(recovered.report.corruption, []);
         assert_eq!(recovered.replicas[&owner(1)].entries.len() as u64, ENTRIES);
     }
 }
@@ -117,7 +117,7 @@ impl Ground {
 const ENDS: [End; 2] = [End::Stopped, End::Killed];
 
 #[test]
-fn an_end_that_turned_to_zeros_is_damage() {
+fn an_end_that_turned_to_zeros_is_corruption() {
     for end in ENDS {
         for block in [1, 6, 7] {
             let ground = Ground::new(end);
@@ -129,11 +129,11 @@ fn an_end_that_turned_to_zeros_is_damage() {
                 &vec![0; bytes.len() - block as usize * 4096]
             ));
             let recovered = ground.start().expect("it opens");
-            let Some(Damage::LostEnd { last, reached }) = recovered.report.lost else {
+            let Some(Corruption::LostEnd { last, reached }) = recovered.report.lost else {
                 panic!("{end:?}, from block {block}: {:?}", recovered.report);
             };
             assert!(last < FrameNumber(ENTRIES) && reached == FrameNumber(ENTRIES));
-            assert!(recovered.replicas[&owner(1)].damaged.is_some());
+            assert!(recovered.replicas[&owner(1)].corrupt.is_some());
         }
     }
 }
@@ -146,7 +146,7 @@ fn what_was_lost_is_found_once_and_remembered() {
     assert!(disk.overwrite(&last, 4096, &vec![0; bytes.len() - 4096]));
     // Three entries find room in the first file, six in the second.
     let last = FrameNumber(3 + 6);
-    ground.is_lost(Damage::LostEnd { last, reached: FrameNumber(ENTRIES) });
+    ground.is_lost(Corruption::LostEnd { last, reached: FrameNumber(ENTRIES) });
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn a_last_file_that_is_gone_is_missed() {
         assert!(ground.logs().last() > Some(&last), "one is prepared");
         assert!(disk.remove_file(&last));
         let recovered = ground.start().expect("it opens");
-        let missing = Damage::MissingFile { file: FileSequence(3) };
+        let missing = Corruption::MissingFile { file: FileSequence(3) };
         assert_eq!(recovered.report.lost, Some(missing), "{end:?}");
         // Without: nothing but `reached` tells.
         let ground = Ground::new(end);
@@ -168,7 +168,7 @@ fn a_last_file_that_is_gone_is_missed() {
             assert!(disk.remove_file(gone));
         }
         let recovered = ground.start().expect("it opens");
-        assert!(matches!(recovered.report.lost, Some(Damage::LostEnd { .. })), "{end:?}");
+        assert!(matches!(recovered.report.lost, Some(Corruption::LostEnd { .. })), "{end:?}");
     }
 }
 
@@ -226,7 +226,7 @@ fn an_emptied_last_file_is_missed_without_the_mark() {
             assert!(disk.overwrite(&log, 0, &vec![0; bytes]));
         }
         assert!(disk.remove_file(REACHED));
-        ground.is_lost(Damage::UnreadableHeader { file: FileSequence(3) });
+        ground.is_lost(Corruption::UnreadableHeader { file: FileSequence(3) });
     }
 }
 
@@ -241,7 +241,7 @@ fn an_emptied_mark_without_files_is_not_a_new_log() {
 }
 
 #[test]
-fn a_damaged_mark_is_made_anew_and_a_foreign_one_refused() {
+fn a_corrupt_mark_is_made_anew_and_a_foreign_one_refused() {
     for length in [4096, 100, 0] {
         let ground = Ground::new(End::Killed);
         let disk = ground.sim.disk(ground.node);
@@ -277,7 +277,7 @@ fn no_crash_looks_like_a_loss() {
             let sim = Simulation::new(operation, SimOptions::default());
             let node = sim.add_node("node", 1, move |shard| async move {
                 let (wal, recovered) = open(&shard).await;
-                assert_eq!(recovered.report.damage, [], "{kind:?} at operation {operation}");
+                assert_eq!(recovered.report.corruption, [], "{kind:?} at operation {operation}");
                 let known = recovered.replicas.get(&owner(1));
                 let last = known.map_or(0, |replica| {
                     let checkpoint = replica.checkpoint.as_ref().map_or(0, |mark| mark.0 .0);

@@ -77,7 +77,7 @@ fn the_log_works_on_a_real_disk() {
             let began = shard.now();
             let (wal, recovered) = open(&shard, &dir, options).await;
             println!("{flush:?}: second open {:?}", shard.now() - began);
-            assert!(recovered.report.stopped && recovered.report.damage.is_empty());
+            assert!(recovered.report.stopped && recovered.report.corruption.is_empty());
             let replica = &recovered.replicas[&OWNER];
             assert_eq!(replica.entries.len(), 1);
             let body = wal.read(replica.entries[0].location).await.expect("a body");

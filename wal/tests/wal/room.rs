@@ -80,7 +80,7 @@ async fn node(shard: Shard, job: Rc<Job>) {
         Err(WalError::NoRoom { .. }) => return,
         Err(error) => panic!("{error}"),
     };
-    assert!(recovered.report.damage.is_empty(), "{:?}", recovered.report.damage);
+    assert!(recovered.report.corruption.is_empty(), "{:?}", recovered.report.corruption);
     let groups = Rc::new(RefCell::new(known(&recovered, job.groups)));
     // Each start is an election in every group.
     for group in groups.borrow().keys() {

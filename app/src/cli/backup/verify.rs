@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use backup::replay::Depth;
-use backup::verify::{self, Damage};
+use backup::verify::{self, Corruption};
 use backup::{history, time, Catalog, Error, Store};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use net::text::counted;
@@ -50,7 +50,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     })?;
     let report = checked.map_err(|error| Failure::new(Exit::Failed, format!("{url}: {error}")))?;
     format.show(&report.text(), &report.json());
-    match report.history.damage.len() + report.damage.len() {
+    match report.history.corruption.len() + report.corruption.len() {
         0 => Ok(()),
         count => Err(Failure::new(Exit::Failed, format!("{url} is damaged in {}", counted(count, "place")))
             .hint("with another prefix, a running cluster uploads again what its disks have, but not what only this one has; a restore can take another point, or --accept-loss")),
@@ -66,7 +66,7 @@ struct Report {
     bytes: u64,
     /// None if the batches were not read.
     verified_bytes: Option<u64>,
-    damage: Vec<Place>,
+    corruption: Vec<Place>,
 }
 
 struct History {
@@ -74,10 +74,10 @@ struct History {
     cluster_id: String,
     oldest: u64,
     newest: u64,
-    damage: Vec<Place>,
+    corruption: Vec<Place>,
 }
 
-/// A damaged place.
+/// A corrupt place.
 struct Place {
     /// The topic, the partition and the offsets, if they are known.
     records: Option<(String, i32, Range<i64>)>,
@@ -104,7 +104,7 @@ async fn check(
         cluster_id: newest.summary.cluster.clone(),
         oldest,
         newest: last,
-        damage: places(&newest, verify::chain(store, &newest.summary).await?),
+        corruption: places(&newest, verify::chain(store, &newest.summary).await?),
     };
     format.preview(&history.text());
     let number = match (point, at_ms) {
@@ -132,7 +132,7 @@ async fn check(
         read += bytes;
         progress::bytes(&remark, read, all);
     });
-    let damage = places(&catalog, found.await?);
+    let corruption = places(&catalog, found.await?);
     Ok(Report {
         history,
         point: number,
@@ -140,35 +140,35 @@ async fn check(
         partitions: catalog.partitions().count(),
         bytes: all,
         verified_bytes: (depth == Depth::Batches).then_some(read),
-        damage,
+        corruption,
     })
 }
 
-fn places(catalog: &Catalog, damage: Vec<Damage>) -> Vec<Place> {
-    let place = |Damage { records, reason }| Place {
+fn places(catalog: &Catalog, corruption: Vec<Corruption>) -> Vec<Place> {
+    let place = |Corruption { records, reason }| Place {
         records: records.map(|((topic, number), offsets)| {
             (catalog.topics[&topic].name.to_string(), number, offsets)
         }),
         reason: reason.to_string(),
     };
-    damage.into_iter().map(place).collect()
+    corruption.into_iter().map(place).collect()
 }
 
 impl Report {
     /// Without the history, which is shown while the restore point is checked.
     fn text(&self) -> String {
         let verdict = match self.verified_bytes {
-            _ if !self.damage.is_empty() => "is damaged".to_owned(),
+            _ if !self.corruption.is_empty() => "is damaged".to_owned(),
             None => format!("has all objects, about {}", bytes(self.bytes)),
             Some(read) => format!("is whole: {} of batches are verified", bytes(read)),
         };
-        let damage: String = self.damage.iter().map(Place::text).collect();
+        let corruption: String = self.corruption.iter().map(Place::text).collect();
         let (number, time, partitions) = (self.point, time::format(self.time_ms), self.partitions);
-        format!("{damage}point {number} of {time}, with {partitions} partitions, {verdict}\n")
+        format!("{corruption}point {number} of {time}, with {partitions} partitions, {verdict}\n")
     }
 
     fn json(&self) -> Value {
-        let History { url, cluster_id, oldest, newest, damage } = &self.history;
+        let History { url, cluster_id, oldest, newest, corruption } = &self.history;
         json!({
             "url": url,
             "cluster_id": cluster_id,
@@ -179,16 +179,16 @@ impl Report {
             "partitions": self.partitions,
             "bytes": self.bytes,
             "verified_bytes": self.verified_bytes,
-            "damage": damage.iter().chain(&self.damage).map(Place::json).collect::<Value>(),
+            "damage": corruption.iter().chain(&self.corruption).map(Place::json).collect::<Value>(),
         })
     }
 }
 
 impl History {
     fn text(&self) -> String {
-        let History { url, cluster_id, oldest, newest, damage } = self;
-        let damage: String = damage.iter().map(Place::text).collect();
-        format!("{url}: points {oldest} to {newest} of cluster {cluster_id}\n{damage}")
+        let History { url, cluster_id, oldest, newest, corruption } = self;
+        let corruption: String = corruption.iter().map(Place::text).collect();
+        format!("{url}: points {oldest} to {newest} of cluster {cluster_id}\n{corruption}")
     }
 }
 

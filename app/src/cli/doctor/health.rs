@@ -1,7 +1,7 @@
-//! What the doctor says of partitions: those that are offline or damaged, by name.
+//! What the doctor says of partitions: those that are offline or corrupt, by name.
 //!
 //! A running broker is asked for its health over HTTP, as it holds the data directory. Of a stopped one
-//! everything is opened as a start would, which changes nothing. Damage in closed segments is found when
+//! everything is opened as a start would, which changes nothing. Corruption in closed segments is found when
 //! somebody reads them, or by `repair`.
 
 use std::net::SocketAddr;
@@ -79,7 +79,7 @@ fn stopped(opened: Result<Option<Opened>, RepairError>) -> Check {
 
 /// How a start would find the directory.
 struct Opened {
-    /// Why the metadata is damaged: then no broker starts.
+    /// Why the metadata is corrupt: then no broker starts.
     metadata: Option<String>,
     offline: Vec<OfflinePartition>,
 }
@@ -97,7 +97,7 @@ async fn open_all(
     let Some(site) = Site::open(shard, directories, NodeId(identity.node_id)).await? else {
         return Ok(None);
     };
-    let metadata = site.damaged_metadata().map(|damaged| damaged.fault.clone());
+    let metadata = site.corrupt_metadata().map(|corrupt| corrupt.fault.clone());
     Ok(Some(Opened { metadata, offline: site.offline().await? }))
 }
 
@@ -148,6 +148,6 @@ fn health(config: &Config, address: SocketAddr) -> Result<Vec<String>, String> {
     let problems = ready::problems(&body);
     // `repair` is no remedy for any other problem.
     let marks = [" is offline: ", " has records that cannot be read: ", " partitions are damaged"];
-    let is_damage = |problem: &&str| marks.iter().any(|mark| problem.contains(mark));
-    Ok(problems.filter(is_damage).map(str::to_owned).collect())
+    let is_corruption = |problem: &&str| marks.iter().any(|mark| problem.contains(mark));
+    Ok(problems.filter(is_corruption).map(str::to_owned).collect())
 }

@@ -30,7 +30,7 @@ pub(crate) struct Json {
 /// The write-ahead log of a shard.
 struct Wal {
     shard: u16,
-    is_damaged: bool,
+    is_corrupt: bool,
     lines: Vec<String>,
 }
 
@@ -44,7 +44,7 @@ impl View for Json {
             Finding::Node(found) => self.node = node(found),
             Finding::Metadata(found) => self.metadata = metadata(found),
             Finding::Wal(shard) => {
-                let log = Wal { shard, is_damaged: false, lines: Vec::new() };
+                let log = Wal { shard, is_corrupt: false, lines: Vec::new() };
                 self.wal.get_or_insert_default().push(log);
             }
             Finding::Kept(kept) => {
@@ -82,7 +82,7 @@ impl View for Json {
             ));
         }
         let log =
-            |it: Wal| json!({ "shard": it.shard, "damaged": it.is_damaged, "lines": it.lines });
+            |it: Wal| json!({ "shard": it.shard, "damaged": it.is_corrupt, "lines": it.lines });
         let fields = [
             ("node", self.node.take()),
             ("metadata", self.metadata.take()),
@@ -97,12 +97,12 @@ impl View for Json {
 }
 
 impl Json {
-    /// `wal::inspect` gives only lines of text. It indents records, and writes damage in capitals.
+    /// `wal::inspect` gives only lines of text. It indents records, and writes corruption in capitals.
     fn add_line(&mut self, line: &str) {
         let is_detail = line.starts_with("frame ") || line.starts_with(' ');
         let has_room = !is_detail || self.count_detail();
         if let Some(log) = self.wal.as_mut().and_then(|all| all.last_mut()) {
-            log.is_damaged |= line.contains("DAMAGE") || line.contains("FENCED");
+            log.is_corrupt |= line.contains("DAMAGE") || line.contains("FENCED");
             log.lines.extend(has_room.then(|| line.to_owned()));
         }
     }
@@ -118,7 +118,7 @@ fn node(Node { layout, file, identity }: &Node<'_>) -> Value {
     if layout.is_none() && file.is_none() {
         return Value::Null;
     }
-    let damage = identity.as_ref().err().map(ToString::to_string);
+    let corruption = identity.as_ref().err().map(ToString::to_string);
     let identity = identity.as_ref().ok().and_then(Option::as_ref);
     json!({
         "node_id": identity.map(|it| it.node_id),
@@ -128,7 +128,7 @@ fn node(Node { layout, file, identity }: &Node<'_>) -> Value {
         "format_level": identity.map(|it| it.format_level),
         "generation": layout.map(|it| it.generation),
         "shards": layout.map(|it| it.shards),
-        "damage": damage,
+        "damage": corruption,
     })
 }
 
@@ -153,7 +153,7 @@ fn metadata(found: &Metadata) -> Value {
         "snapshot": found.snapshot,
         "index": found.index.0,
         "commands": found.commands,
-        "damage": found.damage.as_ref().map(ToString::to_string),
+        "damage": found.corruption.as_ref().map(ToString::to_string),
         "version": image.version(),
         "cluster_id": image.cluster_id(),
         "feature_level": image.feature_level(),
@@ -188,8 +188,8 @@ fn segment(report: &SegmentReport) -> Value {
     let is_closed = report.map.as_ref().ok().map(|map| map.closed.is_some());
     // Anything may stand behind the batches of a segment that no checkpoint names.
     let is_judged = is_closed != Some(false) || report.sealed.is_some();
-    let wrong_checksums = Some(report.damaged).filter(|count| *count > 0);
-    let damage = [
+    let wrong_checksums = Some(report.corrupt).filter(|count| *count > 0);
+    let corruption = [
         report.map.as_ref().err().map(|reason| format!("its map is not readable: {reason}")),
         report.foreign.as_ref().map(ToString::to_string),
         wrong_checksums.map(|count| format!("the checksum of {count} batches is wrong")),
@@ -206,7 +206,7 @@ fn segment(report: &SegmentReport) -> Value {
         "index_entries": report.index_entries,
         "closed": is_closed,
         "whole": (is_judged && is_closed.is_some()).then(|| report.is_whole()),
-        "damage": damage.into_iter().flatten().collect::<Value>(),
+        "damage": corruption.into_iter().flatten().collect::<Value>(),
     })
 }
 

@@ -70,10 +70,10 @@ fn describe_node(Node { layout, file, .. }: &Node<'_>) -> String {
 fn describe_metadata(found: &Metadata) -> String {
     let snapshot = found.snapshot.as_deref().unwrap_or("no snapshot");
     let (index, commands) = (found.index, found.commands);
-    let damage = found.damage.as_ref().map(|damage| format!("DAMAGE: {damage}\n"));
+    let corruption = found.corruption.as_ref().map(|corruption| format!("DAMAGE: {corruption}\n"));
     format!(
         "{snapshot}, {commands} commands of the log after it, up to index {index}\n{}{}",
-        damage.unwrap_or_default(),
+        corruption.unwrap_or_default(),
         describe_image(&found.image)
     )
 }
@@ -118,9 +118,9 @@ fn describe_image(image: &Image) -> String {
 fn describe_batch(batch: &BatchReport) -> String {
     let head = &batch.head;
     let index = batch.index.map_or(String::new(), |index| format!(" index {index}"));
-    let damaged = if batch.intact { "" } else { " DAMAGED" };
+    let corrupt = if batch.intact { "" } else { " DAMAGED" };
     format!(
-        "batch at {} offsets {} to {} epoch {}{index}, {} bytes, crc {:08x}{damaged}",
+        "batch at {} offsets {} to {} epoch {}{index}, {} bytes, crc {:08x}{corrupt}",
         batch.position,
         head.base_offset,
         head.next_offset().0 - 1,
@@ -151,8 +151,8 @@ fn describe_segment(report: &SegmentReport) -> String {
     if let Some(foreign) = &report.foreign {
         out += &format!("  DAMAGE: {foreign}\n");
     }
-    if report.damaged > 0 {
-        out += &format!("  DAMAGE: the checksum of {} batches is wrong\n", report.damaged);
+    if report.corrupt > 0 {
+        out += &format!("  DAMAGE: the checksum of {} batches is wrong\n", report.corrupt);
     }
     let is_open = matches!(&report.map, Ok(map) if map.closed.is_none());
     match &report.stop {

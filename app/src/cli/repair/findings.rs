@@ -6,14 +6,14 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use serde_json::{json, Value};
-use shards::repair::{AbortedRecords, DamagedPartition, Loss, MendedMetadata, Remedy};
+use shards::repair::{AbortedRecords, CorruptPartition, Loss, MendedMetadata, Remedy};
 use wal::Owner;
 
 #[derive(Default)]
 pub(crate) struct Findings<'a> {
     pub metadata: Option<&'a MendedMetadata>,
-    pub partitions: &'a [DamagedPartition],
-    /// Once the repair is done: the directories that have the damaged files.
+    pub partitions: &'a [CorruptPartition],
+    /// Once the repair is done: the directories that have the corrupt files.
     pub repaired: Option<Vec<PathBuf>>,
     /// By replica: the records that the repair has aborted.
     pub aborted: BTreeMap<Owner, Vec<AbortedRecords>>,
@@ -25,13 +25,13 @@ impl Findings<'_> {
         Repairable { metadata: self.metadata.is_some(), partitions: partitions.count() }
     }
 
-    /// The text about what is damaged and lost.
-    pub(crate) fn damage(&self) -> String {
+    /// The text about what is corrupt and lost.
+    pub(crate) fn corruption(&self) -> String {
         let metadata = self.metadata.map(describe_metadata);
         metadata.into_iter().chain(self.partitions.iter().map(describe)).collect()
     }
 
-    /// The text that follows [`Findings::damage`].
+    /// The text that follows [`Findings::corruption`].
     pub(crate) fn outcome(&self) -> String {
         match &self.repaired {
             Some(places) => {
@@ -44,14 +44,14 @@ impl Findings<'_> {
     }
 
     pub(crate) fn json(&self) -> Value {
-        let metadata = self.metadata.map(|damaged| {
-            json!({ "damage": damaged.fault, "changes_may_be_lost": damaged.are_changes_in_doubt })
+        let metadata = self.metadata.map(|corrupt| {
+            json!({ "damage": corrupt.fault, "changes_may_be_lost": corrupt.are_changes_in_doubt })
         });
         let directories = self.repaired.iter().flatten().map(|path| path.to_string_lossy());
-        let aborted = self.aborted().map(|(damaged, records)| {
+        let aborted = self.aborted().map(|(corrupt, records)| {
             json!({
-                "topic": &*damaged.topic,
-                "partition": damaged.partition,
+                "topic": &*corrupt.topic,
+                "partition": corrupt.partition,
                 "producer_id": records.producer_id,
                 "first_offset": records.offsets.start,
                 "last_offset": records.offsets.end - 1,
@@ -66,28 +66,28 @@ impl Findings<'_> {
         })
     }
 
-    fn aborted(&self) -> impl Iterator<Item = (&DamagedPartition, &AbortedRecords)> {
-        self.partitions.iter().flat_map(|damaged| {
-            let all = self.aborted.get(&damaged.owner).into_iter().flatten();
-            all.map(move |records| (damaged, records))
+    fn aborted(&self) -> impl Iterator<Item = (&CorruptPartition, &AbortedRecords)> {
+        self.partitions.iter().flat_map(|corrupt| {
+            let all = self.aborted.get(&corrupt.owner).into_iter().flatten();
+            all.map(move |records| (corrupt, records))
         })
     }
 }
 
-fn describe_aborted(damaged: &DamagedPartition, records: &AbortedRecords) -> String {
+fn describe_aborted(corrupt: &CorruptPartition, records: &AbortedRecords) -> String {
     format!(
         "\ntopic {} partition {}: the records of producer {} at {} are aborted, because their \
          transaction's marker may be lost; it may have committed in other partitions\n",
-        damaged.topic,
-        damaged.partition,
+        corrupt.topic,
+        corrupt.partition,
         records.producer_id,
         offsets(&records.offsets)
     )
 }
 
-fn partition_json(damaged: &DamagedPartition) -> Value {
-    let (loss, obstacle) = match &damaged.remedy {
-        Remedy::Repair(_) => (Some(&damaged.loss), None),
+fn partition_json(corrupt: &CorruptPartition) -> Value {
+    let (loss, obstacle) = match &corrupt.remedy {
+        Remedy::Repair(_) => (Some(&corrupt.loss), None),
         Remedy::None(why) => (None, Some(why)),
     };
     let range = |it: &Range<i64>| json!({ "first_offset": it.start, "last_offset": it.end - 1 });
@@ -96,9 +96,9 @@ fn partition_json(damaged: &DamagedPartition) -> Value {
         loss.map(|loss| of(loss).map(|(_, it)| range(&it)).collect::<Value>())
     };
     json!({
-        "topic": &*damaged.topic,
-        "partition": damaged.partition,
-        "damage": damaged.faults,
+        "topic": &*corrupt.topic,
+        "partition": corrupt.partition,
+        "damage": corrupt.faults,
         "repairable": loss.is_some(),
         "obstacle": obstacle,
         "kept": ranges(Fate::Kept),
@@ -161,25 +161,25 @@ impl fmt::Display for Repairable {
     }
 }
 
-fn describe_metadata(damaged: &MendedMetadata) -> String {
-    let loss = match damaged.are_changes_in_doubt {
+fn describe_metadata(corrupt: &MendedMetadata) -> String {
+    let loss = match corrupt.are_changes_in_doubt {
         true => {
             "the last changes may be lost: topics that were created or deleted, configurations, and \
              users, ACLs and tokens; check that none has returned which was removed"
         }
         false => "no change is lost",
     };
-    format!("metadata\n  damage: {}\n  {loss}\n", damaged.fault)
+    format!("metadata\n  damage: {}\n  {loss}\n", corrupt.fault)
 }
 
-fn describe(damaged: &DamagedPartition) -> String {
-    let mut text = format!("topic {} partition {}\n", damaged.topic, damaged.partition);
-    for fault in &damaged.faults {
+fn describe(corrupt: &CorruptPartition) -> String {
+    let mut text = format!("topic {} partition {}\n", corrupt.topic, corrupt.partition);
+    for fault in &corrupt.faults {
         text += &format!("  damage: {fault}\n");
     }
-    match &damaged.remedy {
+    match &corrupt.remedy {
         Remedy::None(why) => text += &format!("  cannot be repaired: {why}\n"),
-        Remedy::Repair(_) => text += &describe_loss(&damaged.loss),
+        Remedy::Repair(_) => text += &describe_loss(&corrupt.loss),
     }
     text
 }

@@ -1,6 +1,6 @@
 //! `chronik-server repair`: brings partitions back that a stopped broker has taken offline.
 //!
-//! Lists what is damaged and lost, and changes nothing before that is confirmed. Holds the lock of the
+//! Lists what is corrupt and lost, and changes nothing before that is confirmed. Holds the lock of the
 //! data directory from the first look to the end. What it does is in `shards/src/repair`.
 
 mod findings;
@@ -96,10 +96,10 @@ impl Job {
                 .show("the data directory has no partitions yet\n", &Findings::default().json());
             return Ok(());
         };
-        let damaged = watched(shard, &site, Step::Survey, site.survey()).await.map_err(failed)?;
-        let metadata = site.damaged_metadata();
-        let mut findings = Findings { metadata, partitions: &damaged, ..Findings::default() };
-        self.format.preview(&findings.damage());
+        let corrupt = watched(shard, &site, Step::Survey, site.survey()).await.map_err(failed)?;
+        let metadata = site.corrupt_metadata();
+        let mut findings = Findings { metadata, partitions: &corrupt, ..Findings::default() };
+        self.format.preview(&findings.corruption());
         let repairable = findings.repairable();
         let repaired = match repairable == Repairable::default() {
             true => Ok(()),
@@ -107,7 +107,7 @@ impl Job {
         };
         self.format.show(&findings.outcome(), &findings.json());
         repaired?;
-        let hopeless = damaged.len() - repairable.partitions;
+        let hopeless = corrupt.len() - repairable.partitions;
         match hopeless {
             0 => Ok(()),
             _ => Err(Failure::new(Exit::Failed, format!("{} cannot be repaired", count(hopeless)))

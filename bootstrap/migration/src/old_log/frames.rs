@@ -47,8 +47,8 @@ pub(crate) struct FileHeader {
     pub file_bytes: u64,
     /// The last frame of the log when a start opened this file.
     pub base: Option<u64>,
-    /// That start found damage, so every replica of the older files is fenced.
-    pub is_after_damage: bool,
+    /// That start found corruption, so every replica of the older files is fenced.
+    pub is_after_corruption: bool,
 }
 
 impl FileHeader {
@@ -65,7 +65,7 @@ impl FileHeader {
             salt: fields.u64()?,
             file_bytes: fields.u64()?,
             base: (flags & 1 != 0).then_some(fields.u64()?),
-            is_after_damage: flags & 2 != 0,
+            is_after_corruption: flags & 2 != 0,
         })
     }
 }

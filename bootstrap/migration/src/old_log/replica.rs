@@ -18,7 +18,7 @@ const CHECKPOINT: u8 = 5;
 const RELOCATED: u8 = 6;
 const TOMBSTONE: u8 = 7;
 const POINTER: u8 = 8;
-/// The code of a fence for damage that an earlier start has found.
+/// The code of a fence for corruption that an earlier start has found.
 const FOUND_BEFORE: u8 = 6;
 
 #[derive(Clone, Debug, Default)]
@@ -97,7 +97,7 @@ impl OldReplica {
         }
     }
 
-    pub(super) fn fence_for_earlier_damage(&mut self) {
+    pub(super) fn fence_for_earlier_corruption(&mut self) {
         if !self.is_removed {
             self.fence
                 .get_or_insert(std::array::from_fn(|at| if at == 0 { FOUND_BEFORE } else { 0 }));

@@ -134,7 +134,7 @@ impl Group {
         }
     }
 
-    /// Entries that the archive should have cannot be read here, so a disk may have damaged them.
+    /// Entries that the archive should have cannot be read here, so a disk may have corrupted them.
     /// Another replica that has everything takes over, and sends them.
     fn let_another_read(&mut self) {
         let committed = self.raw.raft.raft_log.committed;

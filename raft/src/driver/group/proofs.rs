@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use raft_rs::eraftpb::{Entry, EntryType, Message, MessageType};
-use wal::{Damage, Index, Term};
+use wal::{Corruption, Index, Term};
 
 use super::Group;
 use crate::driver::log::data;
@@ -14,11 +14,11 @@ use crate::{Descriptor, EntryKind};
 impl Group {
     /// What this replica has forgotten, if the message proves it. A leader never names a commit index that this
     /// replica has not acknowledged, and committed entries are never cut.
-    pub(crate) fn proof_of_loss(&self, message: &Message) -> Option<Damage> {
+    pub(crate) fn proof_of_loss(&self, message: &Message) -> Option<Corruption> {
         let log = &self.raw.raft.raft_log;
         let judge = |acknowledged: u64, last: u64| {
             let (acknowledged, last) = (Index(acknowledged), Index(last));
-            (acknowledged > last).then_some(Damage::Forgotten { acknowledged, last })
+            (acknowledged > last).then_some(Corruption::Forgotten { acknowledged, last })
         };
         match message.msg_type() {
             MessageType::MsgAppend => return self.proof_of_fork(message),
@@ -44,7 +44,7 @@ impl Group {
 
     /// The term in which a leader's log differs from what this replica must keep. A leader has all committed
     /// entries, and a term has one leader.
-    fn proof_of_fork(&self, append: &Message) -> Option<Damage> {
+    fn proof_of_fork(&self, append: &Message) -> Option<Corruption> {
         let (log, marks) = (&self.raw.raft.raft_log, self.log().marks());
         if append.term < self.raw.raft.term {
             return None;
@@ -62,7 +62,7 @@ impl Group {
         // Nobody has elected a sole voter, so it is the one that has forgotten. It sees that in the response.
         let replaced = || replaced().filter(|_| self.membership().voters != [append.from]);
         let term = other.map(|(term, _)| term).or_else(replaced)?;
-        Some(Damage::Diverged { term: Term(term) })
+        Some(Corruption::Diverged { term: Term(term) })
     }
 
     /// Adds the marks of the leader's term, and of the entry before the new ones. raft-rs does not use the field
@@ -81,7 +81,7 @@ impl Group {
         }
     }
 
-    /// Refuses messages over which raft-rs would panic, and which only a replica with a damaged log
+    /// Refuses messages over which raft-rs would panic, and which only a replica with a corrupt log
     /// would send.
     pub(super) fn admit(&self, message: &Message, payloads: &[Bytes]) -> Result<(), &'static str> {
         if self.staging.is_none() && self.first_oversized(payloads).is_some() {

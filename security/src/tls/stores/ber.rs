@@ -23,7 +23,7 @@ pub(super) struct Rewritten {
     pub contents: Vec<u8>,
 }
 
-/// None if the file is damaged.
+/// None if the file is corrupt.
 pub(super) fn rewrite(file: &[u8]) -> Option<Rewritten> {
     let with_mac = to_der(file)?;
     let mut fields = Values(Values(&with_mac).take(SEQUENCE)?);
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chunks_are_joined_and_damage_is_refused() {
+    fn chunks_are_joined_and_corruption_is_refused() {
         let streamed = [0x30, 0x80, 0x24, 0x80, 4, 1, 7, 4, 2, 8, 9, 0, 0, 0, 0];
         assert_eq!(to_der(&streamed).unwrap(), [0x30, 5, 4, 3, 7, 8, 9]);
         for length in 0..streamed.len() {

@@ -17,7 +17,7 @@ pub use restore_point::{Changes, Deleted, PartitionState, Quality, Span, Summary
 
 pub const HEADER_BYTES: usize = 16;
 const VERSION: u16 = 1;
-/// Of a restore point in which a partition has damaged or validated offsets. Older releases must not take it for a corrupt one.
+/// Of a restore point in which a partition has corrupt or validated offsets. Older releases must not take it for a corrupt one.
 const VERSION_OF_LEVEL_13: u16 = 2;
 
 /// Why bytes are not the object that they should be.

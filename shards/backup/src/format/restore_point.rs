@@ -16,7 +16,7 @@ pub(crate) const SUMMARY_MAX_BYTES: u64 = 1024;
 const REASON_MAX_BYTES: usize = 600;
 /// The flags of a [`PartitionState`].
 const HAS_MANIFEST: u8 = 1;
-const HAS_DAMAGE: u8 = 2;
+const HAS_CORRUPTION: u8 = 2;
 const HAS_VALIDATION: u8 = 4;
 
 /// Whether a restore point can be restored.
@@ -85,7 +85,7 @@ impl Summary {
         let cut = (0..=REASON_MAX_BYTES).rev().find_map(|length| self.reason.get(..length));
         write_text(&mut out, cut.unwrap_or_default());
         let mut states = changes.topics.iter().flat_map(|topic| &topic.partitions);
-        let needs_level = states.any(|(_, it)| it.damaged.is_some() || it.validated_from.is_some());
+        let needs_level = states.any(|(_, it)| it.corrupt.is_some() || it.validated_from.is_some());
         let version = if needs_level { VERSION_OF_LEVEL_13 } else { VERSION };
         let (head, crc) = Kind::RestorePoint.seal_as(version, &out);
         assert!(head.len() as u64 <= SUMMARY_MAX_BYTES, "a summary has {} bytes", head.len());
@@ -165,7 +165,7 @@ pub struct PartitionState {
     /// The restore point after which its compacted records were last uploaded.
     pub rewritten_at: u64,
     /// These offsets include all remote segments that are known to be missing or corrupt (format level 13).
-    pub damaged: Option<Span>,
+    pub corrupt: Option<Span>,
     /// The batches from this offset on were validated (format level 13).
     pub validated_from: Option<i64>,
 }
@@ -219,13 +219,13 @@ impl PartitionState {
         numbers.into_iter().for_each(|it| out.put_u64_le(it));
         out.put_u8(
             self.manifest.map_or(0, |_| HAS_MANIFEST)
-                | self.damaged.map_or(0, |_| HAS_DAMAGE)
+                | self.corrupt.map_or(0, |_| HAS_CORRUPTION)
                 | self.validated_from.map_or(0, |_| HAS_VALIDATION),
         );
         self.manifest.iter().for_each(|it| it.write(out));
-        if let Some(damaged) = self.damaged {
-            out.put_i64_le(damaged.base);
-            out.put_i64_le(damaged.end);
+        if let Some(corrupt) = self.corrupt {
+            out.put_i64_le(corrupt.base);
+            out.put_i64_le(corrupt.end);
         }
         self.validated_from.into_iter().for_each(|it| out.put_i64_le(it));
     }
@@ -240,17 +240,17 @@ impl PartitionState {
         let (segments_bytes, packed_bytes) = (fields.u64()?, fields.u64()?);
         let (packed_since, rewritten_at) = (fields.u64()?, fields.u64()?);
         let flags = fields.u8()?;
-        let known = HAS_MANIFEST | HAS_DAMAGE | HAS_VALIDATION;
+        let known = HAS_MANIFEST | HAS_CORRUPTION | HAS_VALIDATION;
         require(flags & !known == 0, "a partition has unknown flags")?;
         let manifest = match flags & HAS_MANIFEST {
             0 => None,
             _ => Some(Reference::read(Kind::Manifest, fields)?),
         };
-        let damaged = match flags & HAS_DAMAGE {
+        let corrupt = match flags & HAS_CORRUPTION {
             0 => None,
             _ => Some(Span { base: fields.i64()?, end: fields.i64()? }),
         };
-        require(damaged.is_none_or(|it| it.base < it.end), "the damaged offsets do not rise")?;
+        require(corrupt.is_none_or(|it| it.base < it.end), "the damaged offsets do not rise")?;
         let validated_from = (flags & HAS_VALIDATION != 0).then(|| fields.i64()).transpose()?;
         Ok(PartitionState {
             start,
@@ -262,7 +262,7 @@ impl PartitionState {
             packed_bytes,
             packed_since,
             rewritten_at,
-            damaged,
+            corrupt,
             validated_from,
         })
     }

@@ -164,7 +164,7 @@ fn changes() -> Changes {
         packed_bytes: 0x62,
         packed_since: 3,
         rewritten_at: 4,
-        damaged: None,
+        corrupt: None,
         validated_from: None,
     };
     let partitions = vec![(0, state), (2, PartitionState::empty(7))];
@@ -270,8 +270,8 @@ fn every_cut_and_every_flipped_bit_is_refused() {
             for bit in 0..8 {
                 let mut bad = good.clone();
                 bad[at] ^= 1 << bit;
-                let is_damage = !matches!(error(&bad), None | Some(FormatError::Version(_)));
-                assert!(is_damage, "{kind:?}: bit {bit} of byte {at}");
+                let is_corruption = !matches!(error(&bad), None | Some(FormatError::Version(_)));
+                assert!(is_corruption, "{kind:?}: bit {bit} of byte {at}");
             }
         }
     }
@@ -303,10 +303,10 @@ fn another_kind_version_or_object_is_refused() {
 }
 
 #[test]
-fn only_a_restore_point_with_damaged_offsets_has_version_2() {
+fn only_a_restore_point_with_corrupt_offsets_has_version_2() {
     let mut changes = changes();
     let state = &mut changes.topics[0].partitions[1].1;
-    state.damaged = Span::new(2, 4);
+    state.corrupt = Span::new(2, 4);
     let mut encoded = Vec::new();
     state.write(&mut encoded);
     assert!(encoded.ends_with(&unhex(&["02", "02000000000000000400000000000000"])));

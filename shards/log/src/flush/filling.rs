@@ -1,7 +1,7 @@
 //! Fills the holes of segments from their kept WAL files, the oldest files first.
 //!
 //! A span's link is deleted only after its blocks are durable in the segment. Until then readers
-//! use the link, so a torn write harms nobody. Only verified batches are copied, so a damaged span
+//! use the link, so a torn write harms nobody. Only verified batches are copied, so a corrupt span
 //! keeps its link until a repair. Belongs to one shard, which runs one step at a time.
 
 use std::io;

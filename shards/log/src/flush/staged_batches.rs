@@ -28,7 +28,7 @@ use super::segment_writes::remove_strays;
 use crate::checkpoint::BLOCK;
 use crate::context::LogContext;
 use crate::partition::{OpenError, PartitionInner, PartitionLog, Strays};
-use crate::read::{Damage, ReadError};
+use crate::read::{Corruption, ReadError};
 use crate::segment::batch;
 use crate::segment::batch_positions::{Pin, Upcoming};
 use crate::state::Room;
@@ -214,10 +214,10 @@ impl PartitionLog {
             let is_pending = is_committed && index > self.flushed();
             let is_wrong = is_pending && error.kind() == io::ErrorKind::InvalidData;
             if is_wrong || is_corruption(&self.inner.context.shard, &error) {
-                let (offset, fault) = (self.log_end(), Damage::Unreadable(error.to_string()));
+                let (offset, fault) = (self.log_end(), Corruption::Unreadable(error.to_string()));
                 let StagedAt { segment: base_offset, position } = at;
-                let damaged = ReadError::Damaged { base_offset, position, offset, fault };
-                self.inner.failed_read.replace(Some(damaged));
+                let corrupt = ReadError::Corrupt { base_offset, position, offset, fault };
+                self.inner.failed_read.replace(Some(corrupt));
             } else if error.kind() == io::ErrorKind::PermissionDenied {
                 let denied = io::Error::new(error.kind(), error.to_string());
                 self.inner.failed_read.replace(Some(denied.into()));

@@ -3,13 +3,13 @@
 //!
 //! Where an entry stands follows from its segment's map: it holds the entries without records, and all
 //! others are the segment's batches in their order. Gives what is sealed and nothing else, every batch
-//! verified as for any reader (`read`), and refuses damage. Lives on one shard.
+//! verified as for any reader (`read`), and refuses corruption. Lives on one shard.
 
 use bytes::Bytes;
 use thiserror::Error;
 use wal::{Index, Term};
 
-use super::{doubted, BatchStart, Damage, ReadError, SegmentWalk};
+use super::{doubted, BatchStart, Corruption, ReadError, SegmentWalk};
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::segment::batch::BatchFault;
 use crate::segment::index::Seek;
@@ -120,9 +120,13 @@ impl PartitionLog {
             let read = inner.read_map(part.base_offset).await?;
             let start = BatchStart::first(part.base_offset);
             let (map, facts) = read.map_err(|fault| {
-                let damage = fault.damage();
-                inner.failed_read.replace(Some(inner.damaged(part, start, damage.clone())));
-                inner.damaged(part, start, damage)
+                let corruption = fault.corruption();
+                inner.failed_read.replace(Some(inner.corruption_error(
+                    part,
+                    start,
+                    corruption.clone(),
+                )));
+                inner.corruption_error(part, start, corruption)
             })?;
             if facts.last_index > Index(0) {
                 note_terms(&mut terms, (map.first_term, map.first_index), &map.bare);
@@ -221,7 +225,7 @@ impl PartitionInner {
             }
         }
         match read {
-            Err(error @ ReadError::Damaged { .. }) if indexed && reading.next == from => match self
+            Err(error @ ReadError::Corrupt { .. }) if indexed && reading.next == from => match self
                 .relocate(part, Seek::Ordinal(ordinal), start)
                 .await?
             {
@@ -263,7 +267,7 @@ impl PartitionInner {
             }
             let term = u64::try_from(head.epoch).map_err(|_| {
                 let fault = BatchFault::Epoch { found: head.epoch, expected: 0 };
-                self.damaged(part, walk.at(), fault)
+                self.corruption_error(part, walk.at(), fault)
             })?;
             let batch = walk.batch_and_more(&head, reading.room).await?;
             reading.take(Term(term), EntryContent::Batch(batch));
@@ -297,8 +301,8 @@ impl PartitionInner {
                 Ok(facts) => {
                     let read = self.read_map(part.base_offset).await?;
                     let start = BatchStart::first(part.base_offset);
-                    let (map, _) =
-                        read.map_err(|fault| self.damaged(part, start, fault.damage()))?;
+                    let (map, _) = read
+                        .map_err(|fault| self.corruption_error(part, start, fault.corruption()))?;
                     if map.first_index > index {
                         break;
                     }
@@ -310,12 +314,16 @@ impl PartitionInner {
         }
         Err(unreadable.unwrap_or_else(|| {
             let (base_offset, position) = (self.state.borrow().log_start, Position(0));
-            let fault = Damage::Map(format!("no segment has entry {index}"));
-            ReadError::Damaged { base_offset, position, offset: base_offset, fault }
+            let fault = Corruption::Map(format!("no segment has entry {index}"));
+            ReadError::Corrupt { base_offset, position, offset: base_offset, fault }
         }))
     }
 
     fn contradiction(&self, part: SegmentPart, what: &str) -> ReadError {
-        self.damaged(part, BatchStart::first(part.base_offset), Damage::Map(what.to_owned()))
+        self.corruption_error(
+            part,
+            BatchStart::first(part.base_offset),
+            Corruption::Map(what.to_owned()),
+        )
     }
 }

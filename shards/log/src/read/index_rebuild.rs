@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rt::Mutation;
 use wal::Index;
 
-use super::{start_of, BatchStart, Damage, ReadError, SegmentWalk};
+use super::{start_of, BatchStart, Corruption, ReadError, SegmentWalk};
 use crate::partition::PartitionInner;
 use crate::segment::active_index::ActiveIndex;
 use crate::segment::index::{encode_index, IndexCursor, IndexEntry};
@@ -23,9 +23,9 @@ const SCAN_BYTES: u64 = 1 << 20;
 /// the additional reads would take longer than the bytes that they save.
 const SKIPPED_BYTES: u64 = 64 << 10;
 
-/// Rebuilds the index of a segment from its batch headers, up to the first damage. It replaces the
-/// old one, unless the segment is damaged and the old one is `usable`, because that one has entries
-/// after the damage. The caller must hold `index_scan`.
+/// Rebuilds the index of a segment from its batch headers, up to the first corruption. It replaces the
+/// old one, unless the segment is corrupt and the old one is `usable`, because that one has entries
+/// after the corruption. The caller must hold `index_scan`.
 pub(super) async fn rebuild_index(
     inner: &PartitionInner,
     part: SegmentPart,
@@ -58,7 +58,7 @@ pub(super) async fn rebuild_index(
     Ok(entries)
 }
 
-/// Index entries for the batches after an entry, or for all, and whether the end was reached. Damage
+/// Index entries for the batches after an entry, or for all, and whether the end was reached. Corruption
 /// ends the scan without an error, because every batch is verified again when it is read.
 async fn scan_entries(
     inner: &PartitionInner,
@@ -77,7 +77,7 @@ async fn scan_entries(
         let head = match walk.head(short_bytes.min(SCAN_BYTES)).await {
             Ok(Some(head)) => head,
             Ok(None) => return Ok((entries, true)),
-            Err(ReadError::Damaged { .. }) => return Ok((entries, false)),
+            Err(ReadError::Corrupt { .. }) => return Ok((entries, false)),
             Err(error) => return Err(error),
         };
         entries.extend(cursor.batch(at.offset, at.position, head.max_timestamp, interval));
@@ -173,11 +173,11 @@ impl PartitionInner {
             segment.part()
         };
         let start = BatchStart::first(base_offset);
-        let damaged = |damage| self.damaged(part, start, damage);
+        let corruption_error = |corruption| self.corruption_error(part, start, corruption);
         let read = self.read_map(base_offset).await?;
-        let (_, facts) = read.map_err(|fault| damaged(fault.damage()))?;
+        let (_, facts) = read.map_err(|fault| corruption_error(fault.corruption()))?;
         if facts.next_offset != part.next_offset || facts.length != part.end.0 {
-            return Err(damaged(Damage::Map(format!(
+            return Err(corruption_error(Corruption::Map(format!(
                 "it ends at offset {} and byte {}, but its neighbours require {} and {}",
                 facts.next_offset, facts.length, part.next_offset, part.end
             ))));

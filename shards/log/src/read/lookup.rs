@@ -7,7 +7,7 @@
 use bytes::Bytes;
 
 use super::record_times::SegmentTimes;
-use super::{Damage, ReadError, ReadRequest, SegmentWalk};
+use super::{Corruption, ReadError, ReadRequest, SegmentWalk};
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::retention::{new_log_start, RetentionConfig, SegmentView};
 use crate::segment::batch::BatchHead;
@@ -286,11 +286,11 @@ impl PartitionInner {
         let up_to = self.state.borrow().next_offset;
         let request = ReadRequest { from: base, up_to, max_bytes: 0, at_least_one: true };
         let response = self.read_from(request, Slices::Batches).await?;
-        response.batches.into_iter().next().ok_or(ReadError::Damaged {
+        response.batches.into_iter().next().ok_or(ReadError::Corrupt {
             base_offset: base,
             position: Position(0),
             offset: base,
-            fault: Damage::Missing,
+            fault: Corruption::Missing,
         })
     }
 

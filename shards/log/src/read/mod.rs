@@ -2,7 +2,7 @@
 //!
 //! Batches from segments are verified before they are returned: the checksum, the magic, and the
 //! fields that the checksum does not cover, which are the base offset (it must follow the previous
-//! batch) and the epoch (it must match the history). Damaged data is never returned. `corruption.rs`
+//! batch) and the epoch (it must match the history). Corrupt data is never returned. `corruption.rs`
 //! says what is verified of batches in memory. Belongs to one shard.
 
 pub(crate) mod blocks;
@@ -74,9 +74,9 @@ pub enum ReadError {
         /// Log end.
         log_end: Offset,
     },
-    /// The data on disk is damaged.
+    /// The data on disk is corrupt.
     #[error("segment {base_offset} is damaged at position {position} (offset {offset}): {fault}")]
-    Damaged {
+    Corrupt {
         /// The segment.
         base_offset: Offset,
         /// Where in it.
@@ -84,7 +84,7 @@ pub enum ReadError {
         /// The offset that should be there.
         offset: Offset,
         /// What is wrong.
-        fault: Damage,
+        fault: Corruption,
     },
     /// A batch that is not in a segment yet could not be read from the WAL.
     #[error("reading offset {offset} from the WAL: {what}")]
@@ -112,8 +112,8 @@ pub enum ReadError {
 
 /// What is wrong with a segment.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Damage {
-    /// A batch is damaged or is not the expected one.
+pub enum Corruption {
+    /// A batch is corrupt or is not the expected one.
     #[error(transparent)]
     Batch(#[from] BatchFault),
     /// The file ends before its sealed position.
@@ -169,13 +169,13 @@ impl PartitionLog {
         if inner.removed.get() {
             return Err(ReadError::Removed);
         }
-        if matches!(response, Err(ReadError::Damaged { .. })) {
+        if matches!(response, Err(ReadError::Corrupt { .. })) {
             // Retention may have deleted the segment during the read.
             let (log_start, log_end) = (self.log_start(), self.log_end());
             if request.from < log_start {
                 return Err(ReadError::OutOfRange { asked: request.from, log_start, log_end });
             }
-            inner.context.count(|stats| stats.damaged_reads += 1);
+            inner.context.count(|stats| stats.corrupt_reads += 1);
         }
         response
     }
@@ -210,7 +210,7 @@ impl PartitionLog {
         match *error {
             ReadError::Removed | ReadError::OutOfRange { .. } => true,
             ReadError::Wal { offset, .. } => offset < state.log_start,
-            ReadError::Damaged { base_offset, offset, .. } => {
+            ReadError::Corrupt { base_offset, offset, .. } => {
                 let part = state.segment_at(base_offset);
                 offset < state.log_start && part.is_none_or(|it| it.next_offset <= state.log_start)
             }
@@ -218,7 +218,7 @@ impl PartitionLog {
         }
     }
 
-    /// The damage that a flush or a read for another replica has found since the last call, if it was
+    /// The corruption that a flush or a read for another replica has found since the last call, if it was
     /// not returned as a [`ReadError`].
     pub fn take_failed_read(&self) -> Option<ReadError> {
         self.inner.failed_read.take()
@@ -280,9 +280,9 @@ impl PartitionInner {
                 Source::Segment(part) => {
                     let before = response.next_offset;
                     match self.read_segment(part, bound, &mut response).await {
-                        // The batches before the damage are returned; the next read reports the
-                        // damage.
-                        Err(ReadError::Damaged { .. }) if response.next_offset > before => {
+                        // The batches before the corruption are returned; the next read reports the
+                        // corruption.
+                        Err(ReadError::Corrupt { .. }) if response.next_offset > before => {
                             return Ok(response);
                         }
                         done => done?,
@@ -305,7 +305,12 @@ impl PartitionInner {
 
     fn missing(&self, offset: Offset) -> ReadError {
         let base_offset = offset;
-        ReadError::Damaged { base_offset, position: Position(0), offset, fault: Damage::Missing }
+        ReadError::Corrupt {
+            base_offset,
+            position: Position(0),
+            offset,
+            fault: Corruption::Missing,
+        }
     }
 
     /// Boxed, so that the crates that read a log do not each compile the disk read.
@@ -340,7 +345,7 @@ impl PartitionInner {
             }
         }
         match read {
-            Err(error @ ReadError::Damaged { .. }) if indexed && response.next_offset == from => {
+            Err(error @ ReadError::Corrupt { .. }) if indexed && response.next_offset == from => {
                 match self.relocate(part, Seek::Offset(from), start).await? {
                     Some(start) => {
                         SegmentWalk::cached(self, part, start).collect(from, bound, response).await
@@ -352,8 +357,8 @@ impl PartitionInner {
         }
     }
 
-    /// Asked when an index has led to damage, to `start`: another place to begin, by an index made
-    /// anew. That is done once for each segment; after that it is the segment that is damaged.
+    /// Asked when an index has led to corruption, to `start`: another place to begin, by an index made
+    /// anew. That is done once for each segment; after that it is the segment that is corrupt.
     pub(crate) async fn relocate(
         &self,
         part: SegmentPart,
@@ -448,13 +453,13 @@ impl PartitionInner {
         Ok(entry.map(|entry| (start_of(part, entry), entry.is_some())))
     }
 
-    pub(crate) fn damaged(
+    pub(crate) fn corruption_error(
         &self,
         part: SegmentPart,
         at: BatchStart,
-        fault: impl Into<Damage>,
+        fault: impl Into<Corruption>,
     ) -> ReadError {
-        ReadError::Damaged {
+        ReadError::Corrupt {
             base_offset: part.base_offset,
             position: at.position,
             offset: at.offset,
@@ -470,7 +475,7 @@ impl PartitionInner {
         error: io::Error,
     ) -> ReadError {
         if error.kind() == io::ErrorKind::NotFound {
-            return self.damaged(part, at, Damage::Missing);
+            return self.corruption_error(part, at, Corruption::Missing);
         }
         if !is_corruption(&self.context.shard, &error) {
             return error.into();
@@ -479,7 +484,11 @@ impl PartitionInner {
         let log_start = self.state.borrow().log_start;
         let offset =
             if log_start < part.next_offset { at.offset.max(log_start) } else { at.offset };
-        self.damaged(part, BatchStart { offset, ..at }, Damage::Unreadable(error.to_string()))
+        self.corruption_error(
+            part,
+            BatchStart { offset, ..at },
+            Corruption::Unreadable(error.to_string()),
+        )
     }
 }
 
@@ -491,11 +500,13 @@ impl ReadResponse {
     }
 }
 
-/// The offset of damage that may be only in the cache. The disk must confirm it.
+/// The offset of corruption that may be only in the cache. The disk must confirm it.
 fn doubted(read: &Result<(), ReadError>) -> Option<Offset> {
     match read {
-        Err(ReadError::Damaged { fault: Damage::Missing | Damage::Unreadable(_), .. }) => None,
-        Err(ReadError::Damaged { offset, .. }) => Some(*offset),
+        Err(ReadError::Corrupt {
+            fault: Corruption::Missing | Corruption::Unreadable(_), ..
+        }) => None,
+        Err(ReadError::Corrupt { offset, .. }) => Some(*offset),
         _ => None,
     }
 }

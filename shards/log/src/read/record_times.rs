@@ -241,7 +241,7 @@ impl<'a> Understated<'a> {
         }
     }
 
-    /// `None` if the rest of the segment is skipped. Damage is left to the readers that need the batches.
+    /// `None` if the rest of the segment is skipped. Corruption is left to the readers that need the batches.
     async fn span_of(&mut self, segment: &SegmentTimes, from: Offset) -> Option<Span> {
         if from >= segment.offsets.end.min(self.up_to) {
             return None;

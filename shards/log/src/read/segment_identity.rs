@@ -8,7 +8,7 @@
 //! segment once, which reads one map and one block; segments that it has closed itself need no
 //! check.
 //!
-//! Damage within the right segment is found by readers, batch by batch. Belongs to one shard.
+//! Corruption within the right segment is found by readers, batch by batch. Belongs to one shard.
 
 use std::io;
 
@@ -17,7 +17,7 @@ use net::batch::{checksum, HEADER_BYTES};
 use thiserror::Error;
 use wal::read_errors::is_corruption;
 
-use super::{BatchStart, Damage, ReadError};
+use super::{BatchStart, Corruption, ReadError};
 use crate::codec::FormatError;
 use crate::context::LogContext;
 use crate::partition::{OpenError, PartitionInner};
@@ -51,16 +51,16 @@ fn describe(found: &Option<u32>) -> String {
 
 /// Why the `.map` of a closed segment does not describe it.
 pub(crate) enum MapFault {
-    /// It is missing or damaged.
+    /// It is missing or corrupt.
     Unreadable(String),
     /// It is intact, but belongs to another segment.
     ForeignSegment(String),
 }
 
 impl MapFault {
-    pub(crate) fn damage(self) -> Damage {
+    pub(crate) fn corruption(self) -> Corruption {
         let (MapFault::Unreadable(what) | MapFault::ForeignSegment(what)) = self;
-        Damage::Map(what)
+        Corruption::Map(what)
     }
 }
 
@@ -123,11 +123,13 @@ impl PartitionInner {
                 match find_last(&file, facts.last, end).await {
                     // The reader of that batch reports it.
                     Err(error) if is_corruption(&self.context.shard, &error) => {}
-                    found => found?.map_err(|foreign| self.damaged(part, start, foreign))?,
+                    found => {
+                        found?.map_err(|foreign| self.corruption_error(part, start, foreign))?
+                    }
                 }
             }
             Err(MapFault::Unreadable(_)) => {}
-            Err(foreign) => return Err(self.damaged(part, start, foreign.damage())),
+            Err(foreign) => return Err(self.corruption_error(part, start, foreign.corruption())),
         }
         if let Some(segment) = self.state.borrow_mut().closed_segment(part.base_offset) {
             segment.known = true;

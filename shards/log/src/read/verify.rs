@@ -1,4 +1,4 @@
-//! Reads segments only to find damage, also where the cache has their batches. Belongs to one shard.
+//! Reads segments only to find corruption, also where the cache has their batches. Belongs to one shard.
 
 use net::batch::BatchHeader;
 
@@ -49,8 +49,8 @@ impl PartitionInner {
     ) -> Result<(Offset, u64), ReadError> {
         let (start, is_indexed) = self.locate(part, Seek::Offset(from)).await?;
         match SegmentWalk::maintaining(self, part, start, DEBT).verify(from, max_bytes).await {
-            // The index may be what is damaged.
-            Err(error @ ReadError::Damaged { .. }) if is_indexed => {
+            // The index may be what is corrupt.
+            Err(error @ ReadError::Corrupt { .. }) if is_indexed => {
                 let start = self.relocate(part, Seek::Offset(from), start).await?.ok_or(error)?;
                 SegmentWalk::maintaining(self, part, start, DEBT).verify(from, max_bytes).await
             }

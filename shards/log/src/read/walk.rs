@@ -11,7 +11,7 @@ use net::batch::{BatchHeader, HEADER_BYTES};
 use rt::disk::Work;
 use rt::Mutation;
 
-use super::{BatchStart, Damage, ReadError, ReadResponse};
+use super::{BatchStart, Corruption, ReadError, ReadResponse};
 use crate::partition::PartitionInner;
 use crate::segment::batch::{BatchFault, BatchHead};
 use crate::state::{ReadBound, SegmentPart, Slices};
@@ -158,7 +158,7 @@ impl<'a> SegmentWalk<'a> {
             // A closed segment must end where the next one begins, and the active one where the
             // checkpoint says. Otherwise bytes or a whole segment are missing.
             return match self.at.offset < self.part.next_offset {
-                true => Err(self.inner.damaged(self.part, self.at, Damage::Truncated)),
+                true => Err(self.inner.corruption_error(self.part, self.at, Corruption::Truncated)),
                 false => Ok(None),
             };
         }
@@ -263,7 +263,7 @@ impl<'a> SegmentWalk<'a> {
             }
         };
         if self.bytes.len() < need {
-            return Err(self.inner.damaged(self.part, self.at, Damage::Truncated));
+            return Err(self.inner.corruption_error(self.part, self.at, Corruption::Truncated));
         }
         Ok(())
     }
@@ -290,7 +290,7 @@ impl<'a> SegmentWalk<'a> {
             // The disk may give the right bytes the next time.
             self.inner.context.files.forget_chunks(&self.inner.identity, self.part.base_offset);
         }
-        self.inner.damaged(self.part, self.at, fault)
+        self.inner.corruption_error(self.part, self.at, fault)
     }
 }
 

@@ -149,7 +149,7 @@ fn gaps(expected: &Expected<'_>, stretches: &[Stretch]) -> Vec<Gap> {
 /// The segment's own links whose files may have batches of these gaps.
 async fn useful_links(holes: &Holes, gaps: &[Gap]) -> io::Result<Vec<String>> {
     let mut chosen = BTreeSet::new();
-    // Any file may be useful if its name is damaged. The names of one file have one id.
+    // Any file may be useful if its name is corrupt. The names of one file have one id.
     let is_useful = |name: &String| {
         Span::parse(name).map_or(name != TABLE, |span| {
             let Range { start, end } = span.positions;

@@ -1,7 +1,7 @@
 //! What can still be read of a segment file, whatever has become of the rest.
 //!
 //! Goes from batch to batch as a reader does. Where the chain breaks, every later byte is tried as the
-//! beginning of a batch that belongs there. Blocks that the disk cannot read count as damaged, as long
+//! beginning of a batch that belongs there. Blocks that the disk cannot read count as corrupt, as long
 //! as it can read others. Reads only.
 
 use std::io;
@@ -78,7 +78,7 @@ pub(super) async fn scan(
     Ok(stretches)
 }
 
-/// Whether a file begins with the batch that has this checksum; `None` if its beginning is damaged
+/// Whether a file begins with the batch that has this checksum; `None` if its beginning is corrupt
 /// and does not tell.
 pub(super) async fn begins_with(
     context: &LogContext,

@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_or_misplaced_block_is_refused() {
+    fn a_corrupt_or_misplaced_block_is_refused() {
         let entries = entries(BLOCK_ENTRIES + 1);
         let good = file(&entries);
         let last = Seek::Offset(Offset(i64::MAX));

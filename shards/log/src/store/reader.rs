@@ -71,12 +71,12 @@ impl SegmentReader {
     }
 
     /// Returns fewer bytes only at the end of the file. The caller must verify the batches: a
-    /// damaged span reads as the segment file's own bytes, like any other corruption.
+    /// corrupt span reads as the segment file's own bytes, like any other corruption.
     pub(crate) async fn read(&self, position: u64, length: usize) -> io::Result<Bytes> {
         self.read_into(None, position, length).await
     }
 
-    /// The same for a caller that verifies nothing, so a damaged span is an error. No span may be
+    /// The same for a caller that verifies nothing, so a corrupt span is an error. No span may be
     /// released meanwhile.
     pub(crate) async fn read_whole(&self, position: u64, length: usize) -> io::Result<Bytes> {
         let (bytes, is_whole) = self.assemble(None, position, length).await?;
@@ -106,7 +106,7 @@ impl SegmentReader {
     ) -> io::Result<(Bytes, bool)> {
         let read = self.read_parts(buf, position, length).await;
         let is_complete = read.as_ref().is_ok_and(|(bytes, _)| bytes.len() == length);
-        // A removed file shrinks while it is open (`reclaim`), which is no damage.
+        // A removed file shrinks while it is open (`reclaim`), which is not corruption.
         if !is_complete && self.file.is_named().await.is_ok_and(|is_named| !is_named) {
             return Err(io::ErrorKind::NotFound.into());
         }

@@ -1,4 +1,4 @@
-//! Rebuilds a span's record from its kept file, if the table is damaged or missing.
+//! Rebuilds a span's record from its kept file, if the table is corrupt or missing.
 //!
 //! The batches before a span say with which offset it begins, and the file's frames say where the
 //! replica's batches are. The result stays in memory, and filling makes it permanent. Readers verify
@@ -47,7 +47,7 @@ impl Rebuilt {
     }
 }
 
-/// A batch in a kept file, according to its header. It may be damaged, or may never have been committed.
+/// A batch in a kept file, according to its header. It may be corrupt, or may never have been committed.
 pub(crate) struct KeptBatch {
     pub owner: Owner,
     pub offsets: Range<Offset>,
@@ -76,8 +76,8 @@ impl SegmentReader {
         let mut extents = None;
         // Other partitions have the same offsets, so nothing is safe without the owner.
         if let Some(first) = first.filter(|_| holes.replica.is_some()) {
-            let (batches, has_damage) = self.kept_batches(holes.replica, kept).await?;
-            extents = chain(span, first, &batches, has_damage);
+            let (batches, has_corruption) = self.kept_batches(holes.replica, kept).await?;
+            extents = chain(span, first, &batches, has_corruption);
         }
         let outcome = if extents.is_some() { "was rebuilt" } else { "cannot be rebuilt" };
         tracing::warn!("the table entry of {} is damaged, and {outcome}", kept.path().display());
@@ -85,7 +85,7 @@ impl SegmentReader {
         Ok(extents)
     }
 
-    /// The batches of one replica or of all in a kept file, and whether it has a damaged frame.
+    /// The batches of one replica or of all in a kept file, and whether it has a corrupt frame.
     pub(crate) async fn kept_batches(
         &self,
         replica: Option<ReplicaId>,
@@ -93,10 +93,10 @@ impl SegmentReader {
     ) -> io::Result<(Vec<KeptBatch>, bool)> {
         let read = async |at, length| self.read_readable(kept, at..at + length as u64).await;
         let found = KeptEntries::find(read, replica).await?;
-        Ok((found.entries.iter().filter_map(KeptBatch::of).collect(), found.has_damage))
+        Ok((found.entries.iter().filter_map(KeptBatch::of).collect(), found.has_corruption))
     }
 
-    /// Reads whole blocks of a kept file. Those with a bad sector read as zeros, like other damage.
+    /// Reads whole blocks of a kept file. Those with a bad sector read as zeros, like other corruption.
     pub(crate) async fn read_readable(&self, kept: &File, range: Range<u64>) -> io::Result<Bytes> {
         let is_bad_sector = |error: &io::Error| rt::os_code(error) == Some(EIO);
         match self.read_file(kept, None, range.clone()).await {
@@ -159,7 +159,7 @@ fn chain(
     span: &Span,
     (mut start, mut offset): (u64, Offset),
     batches: &[KeptBatch],
-    has_damage: bool,
+    has_corruption: bool,
 ) -> Option<Vec<Extent>> {
     let mut by_offset = BTreeMap::<Offset, Vec<&KeptBatch>>::new();
     batches.iter().for_each(|batch| by_offset.entry(batch.offsets.start).or_default().push(batch));
@@ -168,7 +168,7 @@ fn chain(
         // A leader change may have replaced a batch. Nothing replaces a committed one, so that is
         // the last, unless a lost or torn frame leaves the order in doubt.
         let (batch, earlier) = by_offset.get(&offset)?.split_last()?;
-        if has_damage && earlier.iter().any(|other| other.crc != batch.crc) {
+        if has_corruption && earlier.iter().any(|other| other.crc != batch.crc) {
             return None;
         }
         let end = start + u64::from(batch.extent.length);

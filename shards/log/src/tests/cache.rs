@@ -150,7 +150,7 @@ fn the_memory_of_a_removed_partition_is_used_again_and_returned_later() {
 }
 
 #[test]
-fn the_scrub_finds_damage_that_the_cache_hides() {
+fn the_scrub_finds_corruption_that_the_cache_hides() {
     rt::sim::run(1, |shard| async move {
         let (bench, _) = bench(&shard, 4 * MIB).await;
         let partition = filled(&bench, 0, MIB / 8).await;
@@ -161,7 +161,7 @@ fn the_scrub_finds_damage_that_the_cache_hides() {
         assert_eq!(loaded(&bench, &partition, 1).await, 0);
         assert!(matches!(
             partition.log.verify(Offset(0), MIB).await,
-            Err(ReadError::Damaged { .. })
+            Err(ReadError::Corrupt { .. })
         ));
     });
 }

@@ -220,7 +220,7 @@ fn each_stale_cache_is_noticed() {
         ServeTiered,
     ];
     for mutation in all {
-        assert_revealed(mutation, SEEDS, &["stale", "Damaged"], |seed| {
+        assert_revealed(mutation, SEEDS, &["stale", "Corrupt"], |seed| {
             run(seed, Some(mutation));
             Ok(())
         });

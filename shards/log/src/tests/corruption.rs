@@ -56,7 +56,7 @@ fn a_copy_takes_corrupt_batches_of_the_tail_or_a_chunk_from_the_disk() {
             partition.log.edit_cached(&|bytes| bytes[place] ^= 1);
             partition.check_entries(first, last, 50_000).await.unwrap();
             assert!(found() > by_reader, "byte {place}");
-            assert_eq!(bench.context.stats().damaged_reads, 0);
+            assert_eq!(bench.context.stats().corrupt_reads, 0);
         });
     }
 }
@@ -79,7 +79,7 @@ fn the_header_of_a_staged_batch_is_checked_in_the_chunk_that_is_served() {
 }
 
 #[test]
-fn a_corrupt_batch_in_an_intact_wal_record_is_damage_and_hinders_no_other() {
+fn a_corrupt_batch_in_an_intact_wal_record_is_corruption_and_hinders_no_other() {
     rt::sim::run(1, |shard| async move {
         let bench = bench(&shard, 1 << 20).await;
         let partition = bench.open(0, SegmentConfig::default()).await;
@@ -123,6 +123,6 @@ fn the_scrub_goes_on_after_a_segment_that_retention_deletes_meanwhile() {
         let (verified, searched) = (scrub.await, search.await);
         assert_eq!(verified.unwrap(), Some((Offset(6), 0)));
         let error = searched.unwrap_err();
-        assert!(matches!(error, ReadError::Damaged { .. }) && log.is_deleted(&error), "{error}");
+        assert!(matches!(error, ReadError::Corrupt { .. }) && log.is_deleted(&error), "{error}");
     });
 }

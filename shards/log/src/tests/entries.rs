@@ -108,7 +108,7 @@ fn without_its_map_the_entries_of_a_segment_are_refused() {
         let partition = again.open(0, small_segments()).await;
         for from in [first, last] {
             let refused = partition.log.read_entries(from, last, 1).await;
-            let Err(EntriesError::Read(ReadError::Damaged { base_offset, .. })) = refused else {
+            let Err(EntriesError::Read(ReadError::Corrupt { base_offset, .. })) = refused else {
                 panic!("entry {from}: {refused:?}");
             };
             assert_eq!(base_offset, second);

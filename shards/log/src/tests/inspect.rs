@@ -42,7 +42,7 @@ fn every_batch_is_reported_with_its_raft_index() {
 }
 
 #[test]
-fn damage_is_reported_and_the_rest_is_shown() {
+fn corruption_is_reported_and_the_rest_is_shown() {
     rt::sim::run(22, |shard| async move {
         let bench = Bench::start(shard.clone(), Rc::default(), LogOptions::default()).await;
         let partition = bench.open(0, small_segments()).await;
@@ -57,7 +57,7 @@ fn damage_is_reported_and_the_rest_is_shown() {
         bytes[1_561 * 3 + 200] ^= 1;
         dir.replace(name, &bytes).await.unwrap();
         let report = inspect_segment(&dir, None, Offset(0), None, |_| ()).await.unwrap();
-        assert_eq!((report.damaged, report.batches, report.stop), (1, 25, None));
+        assert_eq!((report.corrupt, report.batches, report.stop), (1, 25, None));
         assert!(!report.is_whole());
         bytes.truncate(1_561 * 3 + 200);
         dir.replace(name, &bytes).await.unwrap();

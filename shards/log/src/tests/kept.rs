@@ -149,7 +149,7 @@ fn filling_yields_to_producers_but_not_to_an_idle_node() {
 }
 
 #[test]
-fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
+fn a_lost_link_or_table_is_corruption_and_a_repair_saves_the_other_batches() {
     for loses_table in [false, true] {
         rt::sim::run(1, move |shard| async move {
             let (Bench { context, durable, .. }, partition) = with_holes(&shard).await;
@@ -162,7 +162,7 @@ fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
             holes.dir.unlink(&name).await.unwrap();
             while context.fill_holes(std::slice::from_ref(&partition.log), 1.0).await {}
             let read = partition.check_from(Offset(0), 10_000).await;
-            assert!(matches!(read, Err(ReadError::Damaged { .. })), "{read:?}");
+            assert!(matches!(read, Err(ReadError::Corrupt { .. })), "{read:?}");
 
             let checkpoint = durable.checkpoints.borrow()[&identity(0).owner].bytes.clone();
             let stopped =
@@ -332,7 +332,7 @@ fn a_crash_at_any_step_of_keeping_and_filling_loses_nothing() {
 fn holes_without_their_bytes_are_revealed() {
     use Mutation::*;
     for mutation in [ReleaseBeforeSync, TableNotSynced, ServeHoles] {
-        let signs = ["Damaged", "what a checkpoint names is there", "cannot be filled"];
+        let signs = ["Corrupt", "what a checkpoint names is there", "cannot be filled"];
         rt::sim::assert_revealed(mutation, 8, &signs, |seed| {
             crash_at_every_step(4 * seed, Some(mutation));
             Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 
-use super::damage::damage_of;
+use super::disk_corruption::corruption_of;
 use super::*;
 use crate::repair::LogSurvey;
 
@@ -102,20 +102,20 @@ async fn is_whole(bench: &Bench, number: i32) {
 }
 
 /// The closed segment is refused at every read, and the others are served.
-async fn is_refused(bench: &Bench, number: i32, expected: impl Fn(&Damage) -> bool) {
+async fn is_refused(bench: &Bench, number: i32, expected: impl Fn(&Corruption) -> bool) {
     let partition = bench.open(number, small_segments()).await;
     for from in [0, 7, 49, 0] {
-        let (offset, fault) = damage_of(partition.check_from(Offset(from), 4_000).await);
+        let (offset, fault) = corruption_of(partition.check_from(Offset(from), 4_000).await);
         assert!(offset == CLOSED && expected(&fault), "at {offset}: {fault}");
     }
     let time = partition.log.first_at_or_after(1_000, partition.log.log_end(), &WholeBatches);
-    let (_, fault) = damage_of(time.await.map(|_| ()));
-    assert!(expected(&fault) || matches!(fault, Damage::Map(_)), "by time: {fault}");
+    let (_, fault) = corruption_of(time.await.map(|_| ()));
+    assert!(expected(&fault) || matches!(fault, Corruption::Map(_)), "by time: {fault}");
     partition.check_from(Offset(50), 4_000).await.expect("the others");
 }
 
-fn is_foreign(fault: &Damage) -> bool {
-    matches!(fault, Damage::ForeignSegment(_))
+fn is_foreign(fault: &Corruption) -> bool {
+    matches!(fault, Corruption::ForeignSegment(_))
 }
 
 /// The last two differ in the length of their batches as well, and agree in offsets and epochs: the
@@ -163,7 +163,7 @@ fn the_map_of_another_partition_or_segment_is_refused() {
     twins.live(|bench| async move {
         let says = |text: &str| {
             let text = text.to_owned();
-            move |fault: &Damage| *fault == Damage::Map(text.clone())
+            move |fault: &Corruption| *fault == Corruption::Map(text.clone())
         };
         for number in [0, 1] {
             is_refused(&bench, number, says("it belongs to another partition")).await;
@@ -185,7 +185,7 @@ fn without_its_map_a_segment_is_read_all_the_same() {
     });
 }
 
-/// Wherever one bit has flipped in the batch that says whose the segment is: that batch is damaged,
+/// Wherever one bit has flipped in the batch that says whose the segment is: that batch is corrupt,
 /// and the segment is still this one.
 #[test]
 fn a_flipped_bit_in_the_last_batch_does_not_take_the_segment_with_it() {
@@ -201,7 +201,7 @@ fn a_flipped_bit_in_the_last_batch_does_not_take_the_segment_with_it() {
         twins.live(move |bench| async move {
             for (number, last) in [(0, 48), (1, ACTIVE + 44)] {
                 let partition = bench.open(number, small_segments()).await;
-                let (offset, fault) = damage_of(partition.check_from(Offset(0), 4_000).await);
+                let (offset, fault) = corruption_of(partition.check_from(Offset(0), 4_000).await);
                 assert!(offset == last && !is_foreign(&fault), "byte {at}: {offset}: {fault}");
             }
         });
@@ -293,7 +293,7 @@ fn the_offline_reader_names_a_segment_of_another_partition() {
         assert_eq!(own, Some(PartitionIdentity { owner, ..identity(0) }));
         let report =
             inspect_segment(&dir, own.as_ref(), Offset(CLOSED), None, |_| ()).await.unwrap();
-        assert!(report.foreign.is_some() && report.damaged == 0, "{report:?}");
+        assert!(report.foreign.is_some() && report.corrupt == 0, "{report:?}");
         assert!(!report.is_whole());
         let report = inspect_segment(&dir, Some(&identity(1)), Offset(CLOSED), None, |_| ()).await;
         assert_eq!(report.unwrap().map, Err("it belongs to another partition".to_owned()));

@@ -61,7 +61,7 @@ fn long_payloads_are_not_copied() {
 }
 
 #[test]
-fn damage_is_refused_wherever_it_is() {
+fn corruption_is_refused_wherever_it_is() {
     let mut batch = Batch::default();
     batch.push(Kind::Request, &[Bytes::from_static(b"sixteen bytes...")]);
     let good = batch.take().concat();

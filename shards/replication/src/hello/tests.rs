@@ -89,7 +89,7 @@ fn later_versions_are_understood_as_far_as_they_go() {
 }
 
 #[test]
-fn damage_is_refused_wherever_it_is() {
+fn corruption_is_refused_wherever_it_is() {
     let good = hello().encode();
     for bit in 0..good.len() * 8 {
         let mut bytes = good.to_vec();

@@ -208,8 +208,8 @@ fn strangers_are_named_and_sent_away() {
     let mut tls = vec![0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
     tls.extend([7; 500]);
     let kafka = b"\0\0\0\x1a\0\x12\0\x03\0\0\0\x01\0\x07rdkafka\0\x01a\x01b\0".to_vec();
-    let mut damaged = hello(Purpose::Raft).encode().to_vec();
-    damaged[40] ^= 1;
+    let mut corrupt = hello(Purpose::Raft).encode().to_vec();
+    corrupt[40] ^= 1;
     let mut endless = hello(Purpose::Raft).encode().to_vec();
     endless[8..12].copy_from_slice(&u32::MAX.to_le_bytes());
     let cases: [(Vec<u8>, &str, &str); 7] = [
@@ -217,7 +217,7 @@ fn strangers_are_named_and_sent_away() {
         (tls, "\u{15}\u{3}\u{1}", "speaks TLS, which is not enabled between nodes"),
         (kafka, "", "is a Kafka client"),
         (b"SSH-2.0-OpenSSH_9.2\r\n".to_vec(), "", "does not speak the protocol"),
-        (damaged, "", "handshake is damaged"),
+        (corrupt, "", "handshake is damaged"),
         (endless, "", "handshake is damaged"),
         (b"CHRON".to_vec(), "", "did not complete its handshake in time"),
     ];

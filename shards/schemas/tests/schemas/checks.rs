@@ -37,7 +37,7 @@ pub(crate) fn reason(checker: &Checker, payload: &[u8]) -> String {
     checked.err().map(|it| it.to_string()).unwrap_or_default()
 }
 
-/// The checker must accept a valid record, and judge damaged copies of it as the decoder does.
+/// The checker must accept a valid record, and judge corrupt copies of it as the decoder does.
 /// Returns how many of those were invalid.
 pub(crate) fn agrees_with_decoder(schema: &Schema, valid: &[u8], random: &mut Rng) -> usize {
     let checker = checker(schema.format(), &schema.text(false));

@@ -121,7 +121,8 @@ async fn round(
     let source = match source {
         Some(source) => source.clone(),
         None => {
-            let (catalog, _) = history::load_despite_damage(bucket.store(), restore.point).await?;
+            let (catalog, _) =
+                history::load_despite_corruption(bucket.store(), restore.point).await?;
             source.insert(Arc::new(catalog)).clone()
         }
     };

@@ -27,7 +27,7 @@ pub(super) struct Inherited {
 }
 
 impl Upload<'_> {
-    /// Sets the damaged offsets of a finished job. `stored` are those of the last restore point.
+    /// Sets the corrupt offsets of a finished job. `stored` are those of the last restore point.
     pub(super) fn store_findings(&self, job: &mut Job, stored: Option<Span>) {
         if stored.is_none() && self.broker.image().format_level() < SAFE_DEFAULTS_LEVEL {
             return;
@@ -44,13 +44,13 @@ impl Upload<'_> {
         let faults = self.bucket.faults.borrow();
         let faults = faults.get(&job.group).into_iter().flatten();
         let unrepaired = faults.filter_map(|fault| offsets_of(fault, &job.state));
-        job.state.damaged = unrepaired.chain(unverified).reduce(Span::hull);
-        if job.state.damaged.is_some() || stored.is_some() {
+        job.state.corrupt = unrepaired.chain(unverified).reduce(Span::hull);
+        if job.state.corrupt.is_some() || stored.is_some() {
             inherited.insert(job.group, Inherited { term, unverified });
         } else {
             inherited.remove(&job.group);
         }
-        if let Some(Span { base, end }) = job.state.damaged {
+        if let Some(Span { base, end }) = job.state.corrupt {
             job.loss.get_or_insert_with(|| {
                 format!(
                     "{LOSS} records between offsets {base} and {}, which are being checked",

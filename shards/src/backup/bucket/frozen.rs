@@ -68,7 +68,7 @@ impl Bucket {
             let last =
                 restore_points.iter().max_by_key(|it| it.number()).and_then(|it| it.partition(key));
             last.zip(catalog.partition(key))
-                .is_some_and(|(then, now)| then.end == now.end && now.damaged.is_none())
+                .is_some_and(|(then, now)| then.end == now.end && now.corrupt.is_none())
         };
         lacks_majority && is_settled && key.is_none_or(is_whole)
     }

@@ -139,7 +139,7 @@ pub(crate) async fn last_own(
             None => last_before_claims(store, &broker.image().cluster_id(), newest).await?,
         };
         let Some(number) = number else { return Ok(None) };
-        Ok::<_, Error>(Some(history::load_despite_damage(store, number).await?.0))
+        Ok::<_, Error>(Some(history::load_despite_corruption(store, number).await?.0))
     };
     found.await.or_else(|error| if error.is_loss() { Ok(None) } else { Err(error) })
 }

@@ -166,7 +166,7 @@ pub(super) async fn run(
             job.truncate(end, epoch);
         }
         job.keep_only_copies(catalog);
-        let stored = catalog.partition(job.key).and_then(|it| it.damaged);
+        let stored = catalog.partition(job.key).and_then(|it| it.corrupt);
         upload.store_findings(&mut job, stored);
         // After a fault, the bucket may have other batches than this log.
         let validated_from = job.partition.borrow().producers().validated_from();

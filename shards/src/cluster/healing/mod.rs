@@ -1,4 +1,4 @@
-//! What the cluster does about replicas that are damaged or lost: by itself, or when an operator accepts the loss.
+//! What the cluster does about replicas that are corrupt or lost: by itself, or when an operator accepts the loss.
 //!
 //! The metadata do not know which replicas are healthy, so every decision begins with a survey of them.
 

@@ -1,5 +1,5 @@
 //! Before a recovery gives up a replica that is ahead of the one that stays, that one learns from it how its
-//! open transactions have ended. Such a replica is damaged, but its producer states are in memory.
+//! open transactions have ended. Such a replica is corrupt, but its producer states are in memory.
 //!
 //! Both RPCs run on the partition's shard. What is learned is not stored: after a crash, only the
 //! coordinators are asked (`shard/coordination/lost_markers.rs`).

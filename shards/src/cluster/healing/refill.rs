@@ -1,4 +1,4 @@
-//! Has the damaged replicas of this shard give way to new ones, which are filled from the others.
+//! Has the corrupt replicas of this shard give way to new ones, which are filled from the others.
 //!
 //! The corrupt replica may hold the last good copy of some records, and its vote may be needed. So a majority must
 //! have the leader's entries without it (`replicas/proof.rs`), and the source must verify all its own records (`source.rs`).
@@ -31,7 +31,7 @@ pub(crate) async fn follow(broker: Broker) {
     let mut refilled = BTreeMap::<GroupId, Instant>::new();
     loop {
         broker.shard().sleep(INTERVAL).await;
-        let mut damaged = broker.partition_table().refillable().await;
+        let mut corrupt = broker.partition_table().refillable().await;
         let now = broker.shard().now();
         refilled.retain(|_, at| now.saturating_since(*at) < REPEAT_AFTER);
         let may_replace = |group| {
@@ -40,16 +40,16 @@ pub(crate) async fn follow(broker: Broker) {
                 && !broker.partition_table().is_denied(group)
         };
         // A corrupt leader gives way to an intact replica in any case.
-        damaged.retain(|group| may_replace(*group) || broker.cluster().led_in(*group).is_some());
+        corrupt.retain(|group| may_replace(*group) || broker.cluster().led_in(*group).is_some());
         let image = broker.image();
-        if damaged.is_empty() {
+        if corrupt.is_empty() {
             continue;
         }
-        let copies = Copies::of(&broker, &image, &damaged).await;
+        let copies = Copies::of(&broker, &image, &corrupt).await;
         let refill = async |group| {
             (group, refill(&broker, &image, &copies, group, may_replace(group)).await)
         };
-        let outcomes = rt::join_all(damaged.into_iter().map(refill).collect::<Vec<_>>()).await;
+        let outcomes = rt::join_all(corrupt.into_iter().map(refill).collect::<Vec<_>>()).await;
         for (group, begun) in outcomes {
             match begun {
                 Ok(has_begun) => refilled.extend(has_begun.then_some((group, now))),

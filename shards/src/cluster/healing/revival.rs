@@ -60,14 +60,14 @@ impl Stalled {
         };
         let running =
             running.filter(|(_, it)| it.condition != Condition::Offline && !is_unfilled(it));
-        // No other replica can be filled from a damaged one.
+        // No other replica can be filled from a corrupt one.
         let best = running.clone().min_by_key(|(_, it)| (it.condition, Reverse(it.last_entry)));
         let is_behind = best.is_some_and(|(_, best)| {
             running.clone().any(|(_, it)| it.last_entry > best.last_entry)
         });
         // A majority has every acknowledged record. During a move it is not known who has voted.
         let is_missing_majority = 2 * (replicas.len() - running.count()) > replicas.len();
-        let is_damaged = best.is_some_and(|(_, report)| report.condition != Condition::Whole);
+        let is_corrupt = best.is_some_and(|(_, report)| report.condition != Condition::Whole);
         Some(Stalled {
             topic: found.topic.name.clone(),
             number: found.number,
@@ -76,7 +76,7 @@ impl Stalled {
             keep: best.map(|(node, _)| node),
             may_lose: is_missing_majority
                 || is_behind
-                || is_damaged
+                || is_corrupt
                 || found.partition.moving.is_some(),
             replicas,
         })

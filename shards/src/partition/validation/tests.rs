@@ -166,6 +166,6 @@ fn a_compacted_topic_names_the_first_hundred_records_without_key() {
     let places = refused.record_errors.iter().map(|(place, _)| *place);
     assert!(places.eq((0..100).map(|nth| nth * 2 + 1)));
     assert_eq!(code(&[], &bytes), ErrorCode::None);
-    let damaged = patched(&bytes, HEADER_BYTES + 10, &[0xff; 4]);
-    assert_eq!(code(&compact, &damaged), ErrorCode::CorruptMessage);
+    let corrupt = patched(&bytes, HEADER_BYTES + 10, &[0xff; 4]);
+    assert_eq!(code(&compact, &corrupt), ErrorCode::CorruptMessage);
 }

@@ -74,9 +74,9 @@ impl Broker {
         self.options().healing.replace_nodes && self.image().format_level() >= HEALING_LEVEL
     }
 
-    /// Whether the damaged replicas of this node are filled again without an operator.
+    /// Whether the corrupt replicas of this node are filled again without an operator.
     pub(crate) fn refills(&self) -> bool {
-        // Damage is found and reported before the first image is in use.
+        // Corruption is found and reported before the first image is in use.
         self.options().healing.refill_replicas && self.nodes().format_level().get() >= HEALING_LEVEL
     }
 

@@ -116,7 +116,7 @@ pub enum End {
     /// The cluster has removed it.
     Removed,
     /// Its log has lost entries; the text says what to do.
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// An entry of the metadata log cannot be applied, so the following ones cannot either.
@@ -399,7 +399,7 @@ pub enum ControllerError {
     #[error("metadata snapshot: {0}")]
     Io(#[from] std::io::Error),
     #[error("the metadata snapshot is damaged: {0}")]
-    Damaged(String),
+    Corrupt(String),
     #[error("metadata log: {0}")]
     Log(String),
     #[error(transparent)]
@@ -410,7 +410,7 @@ pub enum ControllerError {
     )]
     Removed(String),
     #[error("{0}")]
-    LogDamaged(String),
+    LogCorrupt(String),
 }
 
 /// The state machine that the Raft driver calls.
@@ -450,7 +450,7 @@ impl Inner {
     fn explained_end(&self) -> Option<ControllerError> {
         Some(match self.end.clone()? {
             End::Removed => ControllerError::Removed(self.state.image().cluster_id()),
-            End::Damaged(reason) => ControllerError::LogDamaged(reason),
+            End::Corrupt(reason) => ControllerError::LogCorrupt(reason),
         })
     }
 

@@ -11,7 +11,7 @@ use metadata::{Command, Image, State, META_GROUP};
 use raft::EntryKind;
 use rt::{Dir, Shard};
 use wal::inspect::{read_replica, OfflineReplica};
-use wal::{Damage, Index, WalError};
+use wal::{Corruption, Index, WalError};
 
 use crate::shard::controller::{self, ControllerError, Stored, COMMAND};
 
@@ -29,14 +29,14 @@ pub struct Metadata {
     /// The number of commands in the log after the snapshot.
     pub commands: usize,
     /// The log has lost entries of it: a broker could not start from this directory.
-    pub damage: Option<Damage>,
+    pub corruption: Option<Corruption>,
 }
 
 impl Metadata {
     /// Metadata that a repair has put together: all of it is to be in the next checkpoint.
     pub(crate) fn mended(image: Arc<Image>, index: Index) -> Metadata {
         let known = image.clone();
-        Metadata { image, known, snapshot: None, index, commands: 0, damage: None }
+        Metadata { image, known, snapshot: None, index, commands: 0, corruption: None }
     }
 }
 
@@ -83,7 +83,7 @@ pub async fn metadata(
         commands += usize::from(apply(&mut state, index, body)?);
     }
     let image = state.image();
-    Ok(Some(Metadata { image, known, snapshot, index, commands, damage: replica.damaged }))
+    Ok(Some(Metadata { image, known, snapshot, index, commands, corruption: replica.corrupt }))
 }
 
 /// Applies an entry if it is a command.

@@ -12,7 +12,7 @@ use raft::{Groups, HeadError};
 use rt::Dir;
 use wal::{Index, RecoveredReplica, Term};
 
-use super::rebuild::{self, Corruption};
+use super::rebuild::{self, CorruptReplica};
 use super::{Controller, ControllerError};
 use crate::config::Options;
 use crate::shard::leaders::leaderships;
@@ -27,16 +27,16 @@ pub(crate) async fn open(
     replica: Option<RecoveredReplica>,
     nodes: &Nodes,
     founded: bool,
-) -> Result<(Controller, Option<Corruption>), StartError> {
+) -> Result<(Controller, Option<CorruptReplica>), StartError> {
     let may_rebuild = rebuild::is_enabled(groups.shard(), options)
-        && replica.iter().flat_map(|it| &it.damaged).all(rebuild::is_corruption);
+        && replica.iter().flat_map(|it| &it.corrupt).all(rebuild::is_disk_corruption);
     // Missing files suggest a lost or copied data directory, whose partitions must not run either. Files that
     // the broker may not access are intact.
     let stops = [ErrorKind::NotFound, ErrorKind::PermissionDenied];
     let stops = |error: &ControllerError| matches!(error, ControllerError::Io(error) if stops.contains(&error.kind()));
     let reason = match open_intact(groups, data, replica.as_ref(), nodes, founded).await {
         Ok(controller) => return Ok((controller, None)),
-        Err(StartError::MetadataDamaged { damage, .. }) if may_rebuild => damage,
+        Err(StartError::MetadataCorrupt { corruption, .. }) if may_rebuild => corruption,
         Err(StartError::Metadata(error)) if may_rebuild && !stops(&error) => error.to_string(),
         Err(error) => return Err(error),
     };
@@ -49,7 +49,7 @@ pub(crate) async fn open(
         Err(_) => Controller::open(groups, data, owner, None).await?,
     };
     let last_index = last_index(&replica);
-    Ok((controller, Some(Corruption { reason, hard_state: replica.hard_state, last_index })))
+    Ok((controller, Some(CorruptReplica { reason, hard_state: replica.hard_state, last_index })))
 }
 
 /// Where the log ended before it was corrupted. Unless an earlier entry is missing, the corruption may have destroyed
@@ -59,7 +59,7 @@ fn last_index(replica: &RecoveredReplica) -> Index {
     let indexes = checkpoint.into_iter().chain(replica.entries.iter().map(|entry| entry.index));
     let has_gap = indexes.clone().zip(indexes.clone().skip(1)).any(|(it, next)| it.next() != next);
     let intact = indexes.max().unwrap_or_default();
-    let may_lack_last = replica.damaged.is_some() && !has_gap;
+    let may_lack_last = replica.corrupt.is_some() && !has_gap;
     replica.hard_state.commit.max(if may_lack_last { intact.next() } else { intact })
 }
 
@@ -78,19 +78,19 @@ async fn open_intact(
     founded: bool,
 ) -> Result<Controller, StartError> {
     let (owner, voters) = nodes.metadata_replicas();
-    let damage = replica.and_then(|replica| replica.damaged.as_ref());
-    if let Some(damage) = damage {
-        return Err(StartError::metadata_fenced(damage, nodes));
+    let corruption = replica.and_then(|replica| replica.corrupt.as_ref());
+    if let Some(corruption) = corruption {
+        return Err(StartError::metadata_fenced(corruption, nodes));
     }
     let checkpoint = replica.map_or(Ok(None), checkpoint_of);
-    let checkpoint = checkpoint.map_err(|error| StartError::metadata_damaged(&error, nodes))?;
+    let checkpoint = checkpoint.map_err(|error| StartError::metadata_corrupt(&error, nodes))?;
     let controller = Controller::open(groups, data, owner, checkpoint).await?;
     let log = |error: OpenError| StartError::Log(error.to_string());
     match replica {
         Some(replica) => {
             let opened = groups.open(owner, replica, controller.machine()).map_err(log)?;
             if let Opened::Fenced(fence) = opened {
-                return Err(StartError::metadata_damaged(&fence, nodes));
+                return Err(StartError::metadata_corrupt(&fence, nodes));
             }
         }
         None if founded => return Err(StartError::MetadataMissing),

@@ -16,7 +16,7 @@ use raft::driver::Opened;
 use raft::{Installed, RaftHead, Terms};
 use replication::Place;
 use rt::Mutation;
-use wal::{Damage, HardState, Index, RecordRef, RecoveredReplica, ReplicaId, Term};
+use wal::{Corruption, HardState, Index, RecordRef, RecoveredReplica, ReplicaId, Term};
 
 use super::snapshots::{fetch_from, Arrived};
 use super::{Controller, End, MetaArchive};
@@ -55,7 +55,7 @@ impl Wire for RaftHead {
 }
 
 /// A replica of `__meta` that cannot run.
-pub(crate) struct Corruption {
+pub(crate) struct CorruptReplica {
     pub reason: String,
     /// As far as it is known.
     pub hard_state: HardState,
@@ -64,8 +64,8 @@ pub(crate) struct Corruption {
 }
 
 /// Whether a fenced replica is corrupt. If it was restored from a copy instead, so were the node's partitions.
-pub(crate) fn is_corruption(damage: &Damage) -> bool {
-    !matches!(damage, Damage::Forgotten { .. } | Damage::Diverged { .. })
+pub(crate) fn is_disk_corruption(corruption: &Corruption) -> bool {
+    !matches!(corruption, Corruption::Forgotten { .. } | Corruption::Diverged { .. })
 }
 
 /// Whether this node re-replicates its metadata instead of exiting.
@@ -83,74 +83,74 @@ impl Controller {
 }
 
 /// The write-ahead log has fenced the running replica.
-pub(crate) fn fenced(broker: &Broker, damage: &Damage) {
+pub(crate) fn fenced(broker: &Broker, corruption: &Corruption) {
     let controller = broker.controller();
-    if !is_corruption(damage) || !is_enabled(broker.shard(), broker.options()) {
-        let error = StartError::metadata_fenced(damage, broker.nodes());
-        return controller.end(End::Damaged(error.to_string()));
+    if !is_disk_corruption(corruption) || !is_enabled(broker.shard(), broker.options()) {
+        let error = StartError::metadata_fenced(corruption, broker.nodes());
+        return controller.end(End::Corrupt(error.to_string()));
     }
     // Without a status it is being replaced already.
     if let Some(status) = broker.groups().status(META_GROUP) {
         let hard_state = HardState { term: status.term, vote: ReplicaId(0), commit: status.commit };
-        let (reason, last_index) = (damage.to_string(), status.last_index);
-        begin(broker, Corruption { reason, hard_state, last_index });
+        let (reason, last_index) = (corruption.to_string(), status.last_index);
+        begin(broker, CorruptReplica { reason, hard_state, last_index });
     }
 }
 
 /// Closes the replica, and replaces it in the background.
-pub(crate) fn begin(broker: &Broker, corruption: Corruption) {
+pub(crate) fn begin(broker: &Broker, corrupt_replica: CorruptReplica) {
     tracing::error!(
         "this node's copy of the metadata is corrupt: {}; it is fetched again from the controller. Check the disk",
-        corruption.reason
+        corrupt_replica.reason
     );
     let controller = broker.controller();
     broker.groups().release(controller.owner);
     let mut inner = controller.inner.borrow_mut();
-    (inner.corruption, inner.leading) = (Some(corruption.reason.clone()), false);
+    (inner.corruption, inner.leading) = (Some(corrupt_replica.reason.clone()), false);
     inner.waiting.clear();
-    broker.shard().spawn(rebuild(broker.clone(), corruption)).detach();
+    broker.shard().spawn(rebuild(broker.clone(), corrupt_replica)).detach();
 }
 
-async fn rebuild(broker: Broker, corruption: Corruption) {
+async fn rebuild(broker: Broker, corrupt_replica: CorruptReplica) {
     let Some(network) = broker.nodes().network() else { return };
     let (shard, controller) = (broker.shard(), broker.controller());
     let give_up = |reason: &str| {
-        let error = StartError::metadata_damaged(&reason, broker.nodes());
-        controller.end(End::Damaged(error.to_string()));
+        let error = StartError::metadata_corrupt(&reason, broker.nodes());
+        controller.end(End::Corrupt(error.to_string()));
     };
     let alone_at = shard.now() + ALONE_AFTER;
     while shard.now() < alone_at || !network.peers().is_empty() {
         for node in network.peers().into_iter().filter(|node| network.is_up(*node)) {
             let Some((acknowledged, head, names)) = fetch(&broker, node).await else { continue };
-            let last = corruption.last_index;
+            let last = corrupt_replica.last_index;
             if last < acknowledged {
-                return stop_restored(&broker, Damage::Forgotten { acknowledged, last }).await;
+                return stop_restored(&broker, Corruption::Forgotten { acknowledged, last }).await;
             }
-            return match install(&broker, head, names, corruption.hard_state).await {
+            return match install(&broker, head, names, corrupt_replica.hard_state).await {
                 Ok(()) => {
                     tracing::warn!("the corrupt metadata was replaced with that of node {node}")
                 }
                 Err(_) if broker.shutdown().has_begun() => {}
                 Err(error) => {
-                    give_up(&format!("{}, and cannot be replaced: {error}", corruption.reason))
+                    give_up(&format!("{}, and cannot be replaced: {error}", corrupt_replica.reason))
                 }
             };
         }
         // The controller keeps one such snapshot, so two nodes must not ask in step.
         shard.sleep(PAUSE * (1 + shard.random() % 4) as u32).await;
     }
-    give_up(&corruption.reason);
+    give_up(&corrupt_replica.reason);
 }
 
 /// The data directory is a copy, so its partitions have forgotten records too. The fence stops every later start.
-async fn stop_restored(broker: &Broker, damage: Damage) {
+async fn stop_restored(broker: &Broker, corruption: Corruption) {
     let (controller, error) =
-        (broker.controller(), StartError::metadata_fenced(&damage, broker.nodes()));
-    if let Ok(fence) = broker.wal().fence(controller.owner, damage) {
+        (broker.controller(), StartError::metadata_fenced(&corruption, broker.nodes()));
+    if let Ok(fence) = broker.wal().fence(controller.owner, corruption) {
         // A log that fails stops the node too.
         let _ = broker.wal().wait_durable(fence.frame).await;
     }
-    controller.end(End::Damaged(error.to_string()));
+    controller.end(End::Corrupt(error.to_string()));
 }
 
 /// Stores a snapshot of `node`, if that is the controller. Returns what this replica has acknowledged to it, and the two
@@ -190,10 +190,10 @@ async fn install(
     }
     let body = Bytes::from([&head.encode()[..], &names].concat());
     let hard_state = HardState { term: term.max(old.term), ..head.hard_state };
-    wal.fence(owner, Damage::UnderRepair)?;
+    wal.fence(owner, Corruption::UnderRepair)?;
     wal.append(RecordRef::Checkpoint { owner, index, term, body: &[&body] })?;
     wal.append(RecordRef::Truncate { owner, from: index.next(), term })?;
-    let accepted = wal.accept_damage(owner, hard_state.term)?;
+    let accepted = wal.accept_corruption(owner, hard_state.term)?;
     wal.wait_durable(accepted.frame).await?;
     controller.inner.borrow_mut().switch(Installed { index, term, application: names });
     controller.changed.notify_one();

@@ -114,7 +114,7 @@ impl Names {
 
     fn decode(application: &[u8]) -> Result<Names, ControllerError> {
         let text = std::str::from_utf8(application)
-            .map_err(|_| ControllerError::Damaged("its checkpoint names no file".to_owned()))?;
+            .map_err(|_| ControllerError::Corrupt("its checkpoint names no file".to_owned()))?;
         Ok(match text.split_once(' ') {
             Some((snapshot, own)) => {
                 Names { snapshot: snapshot.to_owned(), own: Some(own.to_owned()) }
@@ -153,7 +153,7 @@ pub(crate) async fn load(
 }
 
 fn restore(bytes: &[u8]) -> Result<State, ControllerError> {
-    State::restore(bytes).map_err(|error| ControllerError::Damaged(error.to_string()))
+    State::restore(bytes).map_err(|error| ControllerError::Corrupt(error.to_string()))
 }
 
 /// The name of the snapshot that includes the log up to this entry.

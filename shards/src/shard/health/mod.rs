@@ -47,7 +47,7 @@ pub struct Health {
     /// Critical problems first, and causes before their effects.
     pub(crate) problems: Vec<Problem>,
     pub(crate) partitions: PartitionCounts,
-    /// The damaged replicas of this node, by topic and partition.
+    /// The corrupt replicas of this node, by topic and partition.
     pub(crate) faults: Vec<PartitionFault>,
 }
 

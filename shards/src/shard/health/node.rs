@@ -16,7 +16,7 @@ use crate::shard::broker::absolute;
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::{Broker, META_SHARD};
 
-/// How many damaged replicas get a problem of their own. One more problem counts the others.
+/// How many corrupt replicas get a problem of their own. One more problem counts the others.
 const FAULTS_NAMED_MAX: usize = 10;
 
 /// The findings of one shard, or of all.
@@ -166,7 +166,7 @@ impl Findings {
         if let more @ 1.. = self.faults.len().saturating_sub(FAULTS_NAMED_MAX) {
             texts.push(format!("on node {own}, {more} more partitions are damaged"));
         }
-        texts.into_iter().for_each(|text| self.report(broker, Kind::ReplicaDamaged, text));
+        texts.into_iter().for_each(|text| self.report(broker, Kind::ReplicaCorrupt, text));
         if let Some(which) = example(broker, self.refusing.iter()) {
             let text = format!(
                 "node {own} cannot catch up, because leaders send it corrupt batches of {which}"

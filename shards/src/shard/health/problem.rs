@@ -91,7 +91,7 @@ kinds! {
     BatchesRefused = "batches_refused", Warning, Node,
         "Restart the node that leads the partition, and test its memory. If that does not help, test \
          the memory of node {node}.";
-    ReplicaDamaged = "replica_damaged", Critical, Node,
+    ReplicaCorrupt = "replica_damaged", Critical, Node,
         "Check the disk, and bring back any data directory that is offline. The cluster \
          re-replicates a damaged replica from intact ones. Only if there are none, stop node {node} and run `chronik-server repair`.";
     LeftoverReplica = "leftover_replica", Warning, Node,

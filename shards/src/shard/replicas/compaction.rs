@@ -71,7 +71,7 @@ async fn compact_all(broker: &Broker) -> bool {
             Err(error) => {
                 failed += 1;
                 tracing::error!("cannot compact {topic}-{number}: {error}");
-                if matches!(error, ReadError::Damaged { .. }) {
+                if matches!(error, ReadError::Corrupt { .. }) {
                     partition.borrow_mut().note_unreadable(&error);
                 }
             }

@@ -12,7 +12,7 @@ use metadata::{Image, NodeId};
 use net::ErrorCode;
 use raft::Groups;
 use rt::{Notify, Shard};
-use wal::{Damage, GroupId, Owner, RecoveredReplica};
+use wal::{Corruption, GroupId, Owner, RecoveredReplica};
 
 use super::storage::Storage;
 use crate::partition::elections::Elections;
@@ -49,7 +49,7 @@ pub(crate) struct Inner {
     /// Replicas that were recovered from the log. The first image takes them.
     pub(crate) recovered: RefCell<BTreeMap<Owner, RecoveredReplica>>,
     /// Records that the log has lost and that no earlier start has handled; the first image does.
-    pub(crate) lost: Cell<Option<Damage>>,
+    pub(crate) lost: Cell<Option<Corruption>>,
     pub(crate) offline: RefCell<BTreeMap<GroupId, String>>,
     /// Those of them that have another history than their leader.
     pub(super) diverged: RefCell<BTreeSet<GroupId>>,
@@ -75,7 +75,7 @@ impl PartitionTable {
         groups: &Groups,
         storage: Storage,
         recovered: BTreeMap<Owner, RecoveredReplica>,
-        lost: Option<Damage>,
+        lost: Option<Corruption>,
     ) -> PartitionTable {
         let inner = Inner {
             shard: shard.clone(),
@@ -176,7 +176,7 @@ impl PartitionTable {
         self.inner.offline.borrow().clone()
     }
 
-    /// The groups whose replicas here are damaged, and have nothing that the others could not give back.
+    /// The groups whose replicas here are corrupt, and have nothing that the others could not give back.
     pub(crate) async fn refillable(&self) -> Vec<GroupId> {
         let corrupt = |partition: PartitionRef| {
             let mut partition = partition.borrow_mut();
@@ -187,8 +187,8 @@ impl PartitionTable {
         // A replica may have been replaced during the walk.
         unreadable.retain(|group| self.partition(*group).and_then(corrupt).is_some());
         let (offline, diverged) = (self.inner.offline.borrow(), self.inner.diverged.borrow());
-        let damaged = offline.keys().chain(&unreadable);
-        damaged.filter(|group| !diverged.contains(group)).copied().collect()
+        let corrupted = offline.keys().chain(&unreadable);
+        corrupted.filter(|group| !diverged.contains(group)).copied().collect()
     }
 
     /// Whether the trouble with a replica here is that the broker may not access its files.
@@ -198,8 +198,8 @@ impl PartitionTable {
         offline.or_else(unreadable).is_some_and(|reason| wal::read_errors::is_denial(&reason))
     }
 
-    pub(super) fn note_damage(&self, group: GroupId, damage: &Damage) {
-        if matches!(damage, Damage::Diverged { .. }) {
+    pub(super) fn note_corruption(&self, group: GroupId, corruption: &Corruption) {
+        if matches!(corruption, Corruption::Diverged { .. }) {
             self.inner.diverged.borrow_mut().insert(group);
         }
     }
@@ -213,13 +213,13 @@ impl PartitionTable {
             Some(PartitionFault { topic, partition, offline: true, reason: reason.clone() })
         });
         let partitions = self.partitions();
-        let damaged = partitions.iter().filter_map(|partition| {
+        let corrupt = partitions.iter().filter_map(|partition| {
             let partition = partition.borrow();
             let (identity, reason) = (partition.identity(), partition.unreadable()?.to_owned());
             let (topic, partition) = (identity.topic.clone(), identity.partition);
             Some(PartitionFault { topic, partition, offline: false, reason })
         });
-        offline.chain(damaged).collect()
+        offline.chain(corrupt).collect()
     }
 
     /// The log has replicas that the metadata does not know yet. Until it does, files of unknown

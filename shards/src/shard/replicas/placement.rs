@@ -3,7 +3,7 @@
 //! A partition is opened from what was recovered from the write-ahead log, or created if `__meta`
 //! has assigned it to this shard since. It is available as soon as this replica is the leader and
 //! has committed an entry in its own term. If the checkpoint of `__meta` contains a group but the
-//! log does not, the log is damaged: creating the group again would lose votes and records, so the
+//! log does not, the log is corrupt: creating the group again would lose votes and records, so the
 //! partition stays offline. The same applies to a group that the checkpoint does not contain yet,
 //! if the log has lost records.
 //!
@@ -379,9 +379,9 @@ impl PartitionTable {
         let refused = match &recovered {
             None if known => Some(MISSING.to_owned()),
             None => self.fence_if_lost(broker, owner).await,
-            Some(replica) => replica.damaged.as_ref().map(|damage| {
-                self.note_damage(owner.group, damage);
-                damage.to_string()
+            Some(replica) => replica.corrupt.as_ref().map(|corruption| {
+                self.note_corruption(owner.group, corruption);
+                corruption.to_string()
             }),
         };
         let result = match refused {
@@ -470,18 +470,18 @@ impl PartitionTable {
         }
     }
 
-    /// Takes partitions offline whose records in the log are found to be damaged, as long as the
+    /// Takes partitions offline whose records in the log are found to be corrupt, as long as the
     /// shard runs.
     pub(crate) async fn watch_log(&self, broker: &Broker) {
         loop {
-            let (owner, damage) = broker.wal().next_fenced().await;
+            let (owner, corruption) = broker.wal().next_fenced().await;
             if owner.group == META_GROUP {
-                rebuild::fenced(broker, &damage);
+                rebuild::fenced(broker, &corruption);
             }
             let partition = self.partition(owner.group);
             if let Some(partition) = partition.filter(|it| it.borrow().identity().owner == owner) {
-                self.note_damage(owner.group, &damage);
-                partition.borrow_mut().fail(damage.to_string());
+                self.note_corruption(owner.group, &corruption);
+                partition.borrow_mut().fail(corruption.to_string());
             }
         }
     }

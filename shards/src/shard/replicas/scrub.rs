@@ -1,4 +1,4 @@
-//! Reads the segments of a shard slowly, again and again, so that damage is found while other replicas can mend it.
+//! Reads the segments of a shard slowly, again and again, so that corruption is found while other replicas can mend it.
 
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ pub(super) async fn scrub(
         let (next, bytes) = match log.verify(from, STEP_BYTES).await {
             Ok(Some(read)) => read,
             Ok(None) => break,
-            Err(error @ ReadError::Damaged { .. }) if is_current() => {
+            Err(error @ ReadError::Corrupt { .. }) if is_current() => {
                 partition.borrow_mut().note_unreadable(&error);
                 return false;
             }

@@ -1,5 +1,5 @@
-//! The replica from which a damaged one is to be filled reads all its records first. Until somebody has read them,
-//! a replica only seems whole, and the damaged one may have the last good copy.
+//! The replica from which a corrupt one is to be filled reads all its records first. Until somebody has read them,
+//! a replica only seems whole, and the corrupt one may have the last good copy.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The result holds for this time plus the duration of the read, so that the results of several
 /// replicas overlap.
 const VALID_FOR: Duration = Duration::from_secs(10);
-/// For so long after a request the leadership does not return to a preferred replica, which may be the damaged one.
+/// For so long after a request the leadership does not return to a preferred replica, which may be the corrupt one.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// Whether a replica has just read all its records. If not, it begins to. On the shard of the group.

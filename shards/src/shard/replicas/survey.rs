@@ -211,10 +211,10 @@ mod tests {
         let (group, live_voters) = (GroupId(7), [1, 2, 3].map(ReplicaId).to_vec());
         let of = |id| Report { replica: ReplicaId(id), ..Report::default() };
         let leader = Report { voters: 3, live_voters, bytes: 9, ..of(1) };
-        let damaged = Report { condition: Condition::Unreadable, trouble: "bit".into(), ..of(2) };
-        let reports = vec![(group, leader.clone()), (group, damaged.clone())];
+        let corrupt = Report { condition: Condition::Unreadable, trouble: "bit".into(), ..of(2) };
+        let reports = vec![(group, leader.clone()), (group, corrupt.clone())];
         assert_eq!(Reader::new(&reports.to_bytes()).read::<Reports>(), Ok(reports));
-        let reports = [(NodeId(1), leader), (NodeId(2), damaged), (NodeId(3), of(4))];
+        let reports = [(NodeId(1), leader), (NodeId(2), corrupt), (NodeId(3), of(4))];
         let survey = Survey { reports: [(group, reports.into())].into() };
         assert!(survey.has_majority(group, Some(NodeId(3))));
         assert!(!survey.has_majority(group, Some(NodeId(2))), "node 3 has a new replica by now");

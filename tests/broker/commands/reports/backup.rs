@@ -75,9 +75,9 @@ fn verify(site: &mut Site) {
     assert!(whole["verified_bytes"].as_u64() >= Some(100_000) && whole["damage"] == json!([]));
     let prefix = std::fs::read_dir(site.subject.directory.path().join("bucket")).unwrap().next();
     std::fs::remove_dir_all(prefix.unwrap().unwrap().path().join("packs")).unwrap();
-    let damaged = site.json(&verify, 1);
-    let orders = damaged["damage"].as_array().unwrap().iter().find(|it| it["topic"] == "orders");
-    let orders = orders.unwrap_or_else(|| panic!("{damaged}"));
+    let corrupt = site.json(&verify, 1);
+    let orders = corrupt["damage"].as_array().unwrap().iter().find(|it| it["topic"] == "orders");
+    let orders = orders.unwrap_or_else(|| panic!("{corrupt}"));
     assert_fields(orders, "topic partition first_offset last_offset reason");
     assert_eq!([&orders["first_offset"], &orders["last_offset"]], [0, 99]);
 }

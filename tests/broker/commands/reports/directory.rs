@@ -1,10 +1,10 @@
-//! `doctor`, `inspect` and `repair` on the directory of a broker, before and after a segment is damaged.
+//! `doctor`, `inspect` and `repair` on the directory of a broker, before and after a segment is corrupted.
 
 use serde_json::{json, Value};
 
 use super::terminal::Terminal;
 use super::{assert_fields, Site};
-use crate::cluster::growing::damage_segments;
+use crate::cluster::growing::corrupt_segments;
 use crate::commands::printed;
 
 #[test]
@@ -26,11 +26,11 @@ fn a_data_directory_is_checked_inspected_and_repaired() {
         let directory = format!("--data-dir {}", data.display());
         doctor(&site, &directory);
         inspect(&site, &directory);
-        assert_eq!(damage_segments(&data.join("topics")), 1);
-        let damaged = site.json(&format!("inspect segments {directory}"), 0);
+        assert_eq!(corrupt_segments(&data.join("topics")), 1);
+        let corrupt = site.json(&format!("inspect segments {directory}"), 0);
         assert!(
-            damaged["wal"].is_null() && damaged["segments"][0]["damage"][0].is_string(),
-            "{damaged}"
+            corrupt["wal"].is_null() && corrupt["segments"][0]["damage"][0].is_string(),
+            "{corrupt}"
         );
         repair(&site, &directory);
     }

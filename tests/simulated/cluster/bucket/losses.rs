@@ -122,7 +122,7 @@ fn only_the_end_of_tiered_storage_deletes_remote_records() {
 }
 
 #[test]
-fn a_damaged_restore_point_costs_only_its_own_records_and_needs_consent() {
+fn a_corrupt_restore_point_costs_only_its_own_records_and_needs_consent() {
     let old = Plan::new(1, 1, None).found();
     old.write_for_restore_points(2);
     let packs = old.keys_in("packs/");

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use backup::format::{Quality, Summary};
 use backup::replay::Depth;
-use backup::verify::{self, Damage};
+use backup::verify::{self, Corruption};
 use backup::{history, Store};
 use rt::sim::{Bucket, BucketFaults, SimOptions, Simulation};
 use rt::Mutation;
@@ -266,23 +266,24 @@ fn consistent_restore_points(bucket: &Bucket) -> Vec<u64> {
 }
 
 /// What `backup verify` finds in the history, and in its oldest and its newest restore point.
-fn damage(bucket: &Bucket) -> Vec<Damage> {
+fn corruption(bucket: &Bucket) -> Vec<Corruption> {
     let (sim, bucket) = (Simulation::new(0, SimOptions::default()), bucket.client());
     let check = Job::start(&sim, "operator", async move |shard| {
         let store = Store::new(&shard, Arc::new(bucket));
         let newest = history::newest(&store, None).await.unwrap();
         let oldest = history::load(&store, newest.summary.oldest.max(1)).await.unwrap();
-        let mut damage = verify::chain(&store, &newest.summary).await.unwrap();
+        let mut corruption = verify::chain(&store, &newest.summary).await.unwrap();
         for catalog in [&oldest, &*newest] {
-            damage.extend(verify::contents(&store, catalog, Depth::Batches, drop).await.unwrap());
+            corruption
+                .extend(verify::contents(&store, catalog, Depth::Batches, drop).await.unwrap());
         }
-        damage
+        corruption
     });
     check.finish(&sim, LIMIT)
 }
 
 fn require_whole(bucket: &Bucket) -> Result<(), String> {
-    damage(bucket).first().map_or(Ok(()), |damage| Err(format!("DAMAGED: {damage:?}")))
+    corruption(bucket).first().map_or(Ok(()), |corruption| Err(format!("DAMAGED: {corruption:?}")))
 }
 
 impl ClusterClient {

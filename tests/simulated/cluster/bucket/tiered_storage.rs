@@ -6,7 +6,7 @@ use backup::format::HEADER_BYTES;
 use rt::sim::{assert_revealed, BucketFaults};
 use rt::Mutation;
 
-use super::{damage, require_whole, Plan, Site};
+use super::{corruption, require_whole, Plan, Site};
 use crate::cluster::client::{fetch_request, ClusterClient};
 use crate::cluster::history::Shared;
 use crate::cluster::transactional::{Producer, Record};
@@ -245,7 +245,7 @@ fn flip_a_bit(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
         bytes[HEADER_BYTES + head_bytes + 14] ^= 1;
         site.bucket.tamper(&key, Some(bytes.into()));
     }
-    assert!(damage(&site.bucket).iter().any(|it| it.reason.to_string().contains("segments/")));
+    assert!(corruption(&site.bucket).iter().any(|it| it.reason.to_string().contains("segments/")));
     let codes = site.ask(|client| async move {
         let mut codes = Vec::new();
         for _ in 0..10 {
@@ -294,7 +294,7 @@ impl Site {
 }
 
 #[test]
-fn the_restore_points_after_a_damaged_one_keep_their_remote_segments() {
+fn the_restore_points_after_a_corrupt_one_keep_their_remote_segments() {
     let site = with_topics(Plan { history: SHORT_HISTORY, ..Plan::new(1, 1, None) });
     let restore_point = super::newest(&site.bucket) + 2;
     site.fill().unwrap();

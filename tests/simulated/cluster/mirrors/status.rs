@@ -263,7 +263,7 @@ fn a_sparse_history_takes_few_segments() {
         target.shard.sleep(3 * PASS).await;
     });
     pair.cluster.stop(1);
-    let count = pair.cluster.damage_segments(1);
+    let count = pair.cluster.corrupt_segments(1);
     assert!((2..10).contains(&count), "{count}");
 }
 

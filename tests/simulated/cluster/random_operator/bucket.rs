@@ -132,13 +132,13 @@ pub(super) fn newest_restore_point(bucket: &Bucket) -> Summary {
 }
 
 /// Why a restore point cannot be restored whole.
-fn damage(bucket: &Bucket, restore_point: u64) -> Option<String> {
+fn corruption(bucket: &Bucket, restore_point: u64) -> Option<String> {
     let (sim, found) = (Simulation::new(0, SimOptions::default()), Rc::new(RefCell::new(None)));
     let (told, bucket) = (found.clone(), copy_of(bucket));
     sim.add_node("operator", 1, move |shard| {
         let (told, store) = (told.clone(), Store::new(&shard, Arc::new(bucket.clone())));
         async move {
-            let damage = async {
+            let corruption = async {
                 verify::contents(
                     &store,
                     &history::load(&store, restore_point).await?,
@@ -147,7 +147,7 @@ fn damage(bucket: &Bucket, restore_point: u64) -> Option<String> {
                 )
                 .await
             };
-            told.replace(Some(damage.await));
+            told.replace(Some(corruption.await));
         }
     });
     sim.run_until(|_| found.borrow().is_some(), LIMIT);
@@ -310,7 +310,7 @@ impl Operator {
             }
             let restore_point = newest_restore_point(bucket).consistent;
             if restore_point >= first && status.contains(r#""problem":null"#) {
-                lack = damage(bucket, restore_point);
+                lack = corruption(bucket, restore_point);
                 if lack.is_none() {
                     return Ok(());
                 }
@@ -326,10 +326,10 @@ impl Operator {
     }
 
     fn check_restore(&mut self, bucket: &Bucket) -> Result<(), String> {
-        let is_damaged =
+        let is_corrupt =
             self.kinds.contains(&super::Kind::LostObject) && self.stage.below(0, 1) == 0;
         let keys = keys_of_restore_point(newest_restore_point(bucket).number + 1);
-        if is_damaged {
+        if is_corrupt {
             let acknowledged = self.tiered.clone();
             self.stage.cluster.ask(async move |client| {
                 for _ in 0..15 {
@@ -341,13 +341,13 @@ impl Operator {
         }
         let copy = copy_of(bucket);
         let objects = copy.objects();
-        for key in keys.iter().filter(|_| is_damaged) {
+        for key in keys.iter().filter(|_| is_corrupt) {
             copy.tamper(key, objects.get(key).map(flipped));
         }
         let is_tiered = |(key, bytes): &(&String, &Bytes)| {
             key.starts_with("segments/") && String::from_utf8_lossy(bytes).contains(SIGN)
         };
-        if is_damaged && self.stage.below(0, 1) == 0 {
+        if is_corrupt && self.stage.below(0, 1) == 0 {
             objects.iter().find(is_tiered).into_iter().for_each(|(key, _)| copy.tamper(key, None));
         }
         let seed = self.stage.cluster.sim.random();
@@ -355,7 +355,7 @@ impl Operator {
         match response.lines().last().unwrap_or_default() {
             _ if response.starts_with("HTTP/1.1 200") => compare(&restored, &self.tiered)
                 .map_err(|what| format!("SILENT: after a restore: {}", what.to_lowercase())),
-            refusal if is_damaged && refusal.contains("--accept-loss") => Ok(()),
+            refusal if is_corrupt && refusal.contains("--accept-loss") => Ok(()),
             refusal => Err(format!("UNRESTORED: {refusal}")),
         }
     }

@@ -60,8 +60,8 @@ fn mutation_follower_ignores_reserve() {
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_read_error_is_no_damage() {
-    reveal(Mutation::ReadErrorIsNoDamage, &[Kind::BadSector], &["STUCK"]);
+fn mutation_read_error_is_not_corruption() {
+    reveal(Mutation::ReadErrorIsNotCorruption, &[Kind::BadSector], &["STUCK"]);
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn a_frame_whose_sync_failed_is_durable_once_it_was_recovered() {
             async move {
                 let options = WalOptions { flush, fill_ahead: false, ..OPTIONS };
                 let (wal, recovered) = open_with(&shard, options).await.unwrap();
-                assert_eq!(recovered.report.damage, []);
+                assert_eq!(recovered.report.corruption, []);
                 let replica = recovered.replicas.get(&owner(1));
                 told.borrow_mut().push(replica.map_or(0, |replica| replica.entries.len()));
                 if recovered.report.fresh {

@@ -1,6 +1,6 @@
 //! What the log does, in the simulator, by subject.
 
-mod damage;
+mod corruption;
 mod disk_faults;
 mod kept;
 mod pacing;

@@ -180,7 +180,7 @@ fn a_seed_always_gives_the_same_run() {
 
 /// Acknowledged records are missing at the end of the log, or in its middle.
 const LOST: &str = "was acknowledged, the log ends with";
-const DAMAGE: &str = "damage without a fault";
+const CORRUPTION: &str = "damage without a fault";
 /// Recovery returns something else.
 const OTHER: &str = ": expected ";
 
@@ -191,7 +191,7 @@ fn is_revealed(mutation: Mutation, signs: &[&str]) {
 
 #[test]
 fn frames_that_are_acknowledged_before_their_sync_are_revealed() {
-    is_revealed(Mutation::AcknowledgeBeforeSync, &[LOST, DAMAGE]);
+    is_revealed(Mutation::AcknowledgeBeforeSync, &[LOST, CORRUPTION]);
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn pointers_before_their_payloads_are_revealed() {
 
 #[test]
 fn stale_blocks_that_are_accepted_are_revealed() {
-    is_revealed(Mutation::AcceptStaleBlock, &[LOST, DAMAGE]);
+    is_revealed(Mutation::AcceptStaleBlock, &[LOST, CORRUPTION]);
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn files_that_are_recycled_with_live_records_are_revealed() {
 
 #[test]
 fn a_start_that_makes_nothing_durable_is_revealed() {
-    is_revealed(Mutation::RecoverWithoutSync, &[LOST, DAMAGE]);
+    is_revealed(Mutation::RecoverWithoutSync, &[LOST, CORRUPTION]);
 }
 
 #[test]

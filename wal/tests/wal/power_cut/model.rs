@@ -151,8 +151,8 @@ impl Model {
     pub fn recovered(&mut self, recovered: &Recovered) -> Result<(), String> {
         let last = recovered.report.last_frame;
         self.ends_with(last)?;
-        if !recovered.report.damage.is_empty() {
-            return Err(format!("damage without a fault: {:?}", recovered.report.damage));
+        if !recovered.report.corruption.is_empty() {
+            return Err(format!("damage without a fault: {:?}", recovered.report.corruption));
         }
         let mut expected = std::mem::take(&mut self.base);
         for (frame, owner, op) in std::mem::take(&mut self.ops) {
@@ -183,8 +183,8 @@ impl Model {
 }
 
 fn compare(owner: Owner, model: &Replica, told: &RecoveredReplica) -> Result<(), String> {
-    if let Some(damage) = told.damaged {
-        return Err(format!("{owner} is fenced: {damage}"));
+    if let Some(corruption) = told.corrupt {
+        return Err(format!("{owner} is fenced: {corruption}"));
     }
     let state = HardState { commit: told_commit(model), ..model.hard_state };
     let plain = |mark: &(Index, Term, bytes::Bytes)| (mark.0 .0, mark.1 .0, mark.2.to_vec());

@@ -1,7 +1,7 @@
 //! Bit rot and lost blocks anywhere in a log: whose live records were hit is fenced, and nobody else;
-//! all others come back exactly as they were. Nor does a damaged file header cost anybody anything.
+//! all others come back exactly as they were. Nor does a corrupt file header cost anybody anything.
 //!
-//! What lives, and where, is told by a naive reading of the undamaged log.
+//! What lives, and where, is told by a naive reading of the intact log.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use chronik_wal::format::{FileHeader, Laxness, RecordKind};
 use chronik_wal::{
-    Damage, HardState, Index, Owner, RecordRef, Recovered, RecoveredReplica, ReplicaId, Scan, Step,
-    Term, Wal, WalError,
+    Corruption, HardState, Index, Owner, RecordRef, Recovered, RecoveredReplica, ReplicaId, Scan,
+    Step, Term, Wal, WalError,
 };
 use rt::sim::{CrashKind, DiskImage, SimOptions, Simulation};
 use rt::Shard;
@@ -86,7 +86,7 @@ fn one(shard: &Shard, wal: &Wal, number: u64, group: &mut Group) {
     }
 }
 
-/// Live records of an undamaged log: where they stand, header and body.
+/// Live records of an intact log: where they stand, header and body.
 #[derive(Default)]
 struct Live {
     marks: BTreeMap<RecordKind, Place>,
@@ -125,7 +125,7 @@ impl Ground {
         let image = disk.after(CrashKind::Kill, 0);
         let (live, ends) = read(&files);
         let whole = start(&image, |_| {}).replicas;
-        assert!(whole.values().all(|replica| replica.damaged.is_none()));
+        assert!(whole.values().all(|replica| replica.corrupt.is_none()));
         Ground { image, files, ends, live, whole }
     }
 
@@ -139,15 +139,15 @@ impl Ground {
 
     /// Only the owners that were hit are fenced, and the others are as they were.
     fn check(&self, what: &str, hit: &BTreeSet<Owner>, told: &Recovered) {
-        let damaged = told.replicas.iter().filter(|(_, replica)| replica.damaged.is_some());
-        let mut damaged: BTreeSet<Owner> = damaged.map(|(owner, _)| *owner).collect();
+        let corrupt = told.replicas.iter().filter(|(_, replica)| replica.corrupt.is_some());
+        let mut corrupt: BTreeSet<Owner> = corrupt.map(|(owner, _)| *owner).collect();
         // Of whom nothing at all is left, the log knows only that there was somebody.
         let gone = self.whole.keys().filter(|owner| !told.replicas.contains_key(owner));
-        damaged.extend(gone.filter(|_| told.report.lost.is_some()));
+        corrupt.extend(gone.filter(|_| told.report.lost.is_some()));
         let live = |owner: &Owner| self.live.get(owner).map(|live| (&live.marks, &live.entries));
-        let first = damaged.symmetric_difference(hit).next();
-        let why = first.map(|owner| told.replicas.get(owner).and_then(|replica| replica.damaged));
-        assert_eq!(damaged, *hit, "{what}: {why:?} {:?}", first.map(live));
+        let first = corrupt.symmetric_difference(hit).next();
+        let why = first.map(|owner| told.replicas.get(owner).and_then(|replica| replica.corrupt));
+        assert_eq!(corrupt, *hit, "{what}: {why:?} {:?}", first.map(live));
         for (owner, whole) in self.whole.iter().filter(|(owner, _)| !hit.contains(owner)) {
             let replica = &told.replicas[owner];
             // Vote and membership may be known from the checkpoint only.
@@ -237,8 +237,8 @@ fn start(image: &DiskImage, spoil: impl Fn(&rt::sim::Disk<'_>)) -> Recovered {
         finish(&sim, node);
     }
     let mut told = told.borrow_mut();
-    let fenced = |recovered: &Recovered| -> Vec<(Owner, Option<Damage>)> {
-        recovered.replicas.iter().map(|(owner, replica)| (*owner, replica.damaged)).collect()
+    let fenced = |recovered: &Recovered| -> Vec<(Owner, Option<Corruption>)> {
+        recovered.replicas.iter().map(|(owner, replica)| (*owner, replica.corrupt)).collect()
     };
     assert_eq!(fenced(&told[0]), fenced(&told[1]), "another start tells another story");
     told.swap_remove(0)
@@ -282,7 +282,7 @@ fn a_lost_block_costs_only_whose_live_records_stood_in_it() {
 }
 
 #[test]
-fn a_damaged_file_header_costs_nobody_anything() {
+fn a_corrupt_file_header_costs_nobody_anything() {
     let ground = Ground::new(1);
     assert!(ground.files.len() > 1);
     for path in ground.files.keys() {
@@ -317,9 +317,9 @@ fn a_record_that_rots_before_its_file_is_recycled_fences_its_replica() {
                     wal.wait_durable(frame).await.expect("a healthy log");
                 }
             }
-            let (fenced, damage) = wal.next_fenced().await;
+            let (fenced, corruption) = wal.next_fenced().await;
             assert_eq!(fenced, owner(2));
-            assert!(matches!(damage, Damage::CorruptRecord { .. }), "{damage}");
+            assert!(matches!(corruption, Corruption::CorruptRecord { .. }), "{corruption}");
             let read = wal.read_entry(owner(2), Index(1)).await;
             assert!(matches!(read, Err(WalError::Gone(_))), "{read:?}");
         }

@@ -1,4 +1,4 @@
-//! Damage to what describes kept WAL files costs no record, and a copy of a data directory is safe.
+//! Corruption of what describes kept WAL files costs no record, and a copy of a data directory is safe.
 
 use std::fs;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -97,7 +97,7 @@ fn repair(broker: &Broker) -> String {
 }
 
 #[test]
-fn damaged_tables_are_rebuilt_and_their_holes_filled() {
+fn corrupt_tables_are_rebuilt_and_their_holes_filled() {
     let mut broker = stopped_node();
     let mut tables = files(&broker.data_dir(), "table");
     tables.sort();
@@ -117,12 +117,12 @@ fn damaged_tables_are_rebuilt_and_their_holes_filled() {
 
 #[test]
 fn a_repair_discards_no_batch_that_a_kept_file_has() {
-    for damage in ["name", "segment", "table and headers", "table and link"] {
+    for corruption in ["name", "segment", "table and headers", "table and link"] {
         let mut broker = stopped_node();
         let (holes, links) = first_holes(&broker);
         // A batch at the edge of a hole may have been copied instead.
         let mut lost_max = 0;
-        match damage {
+        match corruption {
             "name" => fs::rename(&links[1], holes.join("#1234")).unwrap(),
             "segment" => {
                 fs::remove_file(holes.with_extension("log")).unwrap();
@@ -144,11 +144,14 @@ fn a_repair_discards_no_batch_that_a_kept_file_has() {
                 lost_max = range_of(&links[1]).count() as i64 / VALUE_BYTES as i64 + 2;
             }
         }
-        assert!(lost_max < BATCHES / 3, "{damage}: most records are in the remaining kept files");
+        assert!(
+            lost_max < BATCHES / 3,
+            "{corruption}: most records are in the remaining kept files"
+        );
         repair(&broker);
         assert_eq!(repair(&broker), "no partition needs a repair\n");
         broker.restart();
-        assert!(served(&broker) >= 2 * BATCHES - lost_max, "{damage}");
+        assert!(served(&broker) >= 2 * BATCHES - lost_max, "{corruption}");
     }
 }
 
@@ -188,7 +191,7 @@ fn a_repair_restores_nothing_that_compaction_may_have_removed() {
 }
 
 #[test]
-fn the_metrics_show_kept_files_that_only_a_damaged_segment_holds() {
+fn the_metrics_show_kept_files_that_only_a_corrupt_segment_holds() {
     let mut broker = stopped_node();
     let (_, links) = first_holes(&broker);
     for link in names_of(&broker, &links[0]) {

@@ -1,12 +1,12 @@
-//! Files that are not what was written: which damage is found, whom it costs what, and what is refused.
-//! (`loss.rs` is about damage that only `reached` tells of.)
+//! Files that are not what was written: which corruption is found, whom it costs what, and what is refused.
+//! (`loss.rs` is about corruption that only `reached` tells of.)
 
 use std::cell::RefCell;
 use std::path::PathBuf;
 use std::rc::Rc;
 
 use chronik_wal::format::{HeaderError, FILE_HEADER_BYTES, FORMAT_VERSION};
-use chronik_wal::{Damage, FileSequence, FrameNumber, Index, Recovered, Term, WalError};
+use chronik_wal::{Corruption, FileSequence, FrameNumber, Index, Recovered, Term, WalError};
 use rt::sim::{CrashKind, NodeId, Simulation};
 
 use super::{simulation, Shared};
@@ -63,14 +63,17 @@ fn a_record_that_rots_fences_its_replica_for_good() {
         assert!(sim.disk(node).flip_bits(&logs[0], 2 * 4096 + 200, 4));
     });
     let first = recovered(&told);
-    let damage =
-        Damage::CorruptFrame { frame: FrameNumber(2), file: FileSequence(1), position: 2 * 4096 };
-    assert_eq!(first.report.damage, [damage]);
+    let corruption = Corruption::CorruptFrame {
+        frame: FrameNumber(2),
+        file: FileSequence(1),
+        position: 2 * 4096,
+    };
+    assert_eq!(first.report.corruption, [corruption]);
     let fenced = |told: &Recovered| {
-        let replicas = told.replicas.values().map(|replica| replica.damaged);
+        let replicas = told.replicas.values().map(|replica| replica.corrupt);
         replicas.collect::<Vec<_>>()
     };
-    assert_eq!(fenced(&first), [Some(damage), None, None]);
+    assert_eq!(fenced(&first), [Some(corruption), None, None]);
     assert_eq!((first.report.lost, first.replicas[&owner(2)].entries.len()), (None, 5));
     // The rot is still there, and the fence is not forgotten.
     sim.restart(node);
@@ -81,7 +84,7 @@ fn a_record_that_rots_fences_its_replica_for_good() {
 }
 
 #[test]
-fn a_fence_is_not_lost_when_the_recovery_that_found_damage_is_interrupted() {
+fn a_fence_is_not_lost_when_the_recovery_that_found_corruption_is_interrupted() {
     for operation in 1..24 {
         let told: Shared<Option<Recovered>> = Rc::default();
         let slot = Rc::clone(&told);
@@ -109,9 +112,10 @@ fn a_fence_is_not_lost_when_the_recovery_that_found_damage_is_interrupted() {
             finish(&sim, node);
         }
         let recovered = told.borrow_mut().take().expect("it was opened");
-        let damaged = recovered.replicas[&owner(1)].damaged;
-        let is_rot = matches!(damaged, Some(Damage::CorruptFrame { frame: FrameNumber(2), .. }));
-        assert!(is_rot, "cut off at operation {operation}: {damaged:?}");
+        let corrupt = recovered.replicas[&owner(1)].corrupt;
+        let is_rot =
+            matches!(corrupt, Some(Corruption::CorruptFrame { frame: FrameNumber(2), .. }));
+        assert!(is_rot, "cut off at operation {operation}: {corrupt:?}");
     }
 }
 
@@ -122,7 +126,7 @@ fn a_last_frame_that_nothing_confirms_is_a_torn_tail() {
         assert!(sim.disk(node).flip_bits(&logs[0], 6 * 4096 + 20, 4));
     });
     let recovered = recovered(&told);
-    assert_eq!(recovered.report.damage, []);
+    assert_eq!(recovered.report.corruption, []);
     assert_eq!(recovered.report.last_frame, FrameNumber(5));
     assert!(recovered.replicas.values().all(|replica| replica.entries.len() == 5));
 }
@@ -137,16 +141,16 @@ fn a_file_whose_header_nobody_knows_is_lost_and_put_aside() {
         }
     });
     let first = recovered(&told);
-    let damage = Damage::UnreadableHeader { file: FileSequence(1) };
-    assert_eq!((first.report.lost, first.replicas.len()), (Some(damage), 0));
+    let corruption = Corruption::UnreadableHeader { file: FileSequence(1) };
+    assert_eq!((first.report.lost, first.replicas.len()), (Some(corruption), 0));
     let files = sim.disk(node).files();
-    let damaged = |path: &&PathBuf| path.extension().is_some_and(|end| end == "damaged");
-    assert_eq!(files.iter().filter(damaged).count(), 2);
+    let corrupt = |path: &&PathBuf| path.extension().is_some_and(|end| end == "damaged");
+    assert_eq!(files.iter().filter(corrupt).count(), 2);
 }
 
 /// The frames behind the cut were confirmed by frames behind the cut: only the length tells.
 #[test]
-fn a_file_cut_where_the_log_ends_is_damage() {
+fn a_file_cut_where_the_log_ends_is_corruption() {
     let cut_at = |block: u64| {
         let (_, _, told) = after_spoiling(25, |sim, node, logs| {
             assert!(sim.disk(node).truncate_file(&logs[0], block * 4096));
@@ -154,21 +158,24 @@ fn a_file_cut_where_the_log_ends_is_damage() {
         recovered(&told)
     };
     let cut = cut_at(4);
-    assert_eq!(cut.report.lost, Some(Damage::TruncatedFile { file: FileSequence(1) }));
-    assert!(cut.replicas.values().all(|replica| replica.damaged.is_some()));
+    assert_eq!(cut.report.lost, Some(Corruption::TruncatedFile { file: FileSequence(1) }));
+    assert!(cut.replicas.values().all(|replica| replica.corrupt.is_some()));
     // Behind the frame with which the log was stopped there is nothing to lose.
     let whole = cut_at(7);
-    assert_eq!(whole.report.damage, []);
+    assert_eq!(whole.report.corruption, []);
     assert!(whole.replicas.values().all(|replica| replica.entries.len() == 5));
 }
 
 #[test]
-fn a_missing_file_is_damage() {
+fn a_missing_file_is_corruption() {
     let (_, _, told) = after_spoiling(23, |sim, node, logs| {
         assert!(sim.disk(node).remove_file(&logs[0]));
     });
     let recovered = recovered(&told);
-    assert!(recovered.report.damage.contains(&Damage::MissingFile { file: FileSequence(1) }));
+    assert!(recovered
+        .report
+        .corruption
+        .contains(&Corruption::MissingFile { file: FileSequence(1) }));
 }
 
 #[test]
@@ -219,7 +226,7 @@ fn an_unreadable_frame_fences_nothing() {
 }
 
 #[test]
-fn an_operator_accepts_damage_and_it_stays_accepted() {
+fn an_operator_accepts_corruption_and_it_stays_accepted() {
     let told: Shared<Vec<Recovered>> = Rc::default();
     let slot = Rc::clone(&told);
     let (sim, node) = simulation(26, move |shard| {
@@ -236,7 +243,7 @@ fn an_operator_accepts_damage_and_it_stays_accepted() {
                     vote(&wal, 1, 7, 9).unwrap();
                 }
                 1 => {
-                    wal.accept_damage(owner(1), Term(8)).unwrap();
+                    wal.accept_corruption(owner(1), Term(8)).unwrap();
                 }
                 _ => {}
             }
@@ -249,11 +256,11 @@ fn an_operator_accepts_damage_and_it_stays_accepted() {
     }
     finish(&sim, node);
     let told = told.borrow();
-    let damage = Damage::CommitBeyondLog { commit: Index(9), last: Index(6) };
-    assert_eq!(told[1].replicas[&owner(1)].damaged, Some(damage));
+    let corruption = Corruption::CommitBeyondLog { commit: Index(9), last: Index(6) };
+    assert_eq!(told[1].replicas[&owner(1)].corrupt, Some(corruption));
     for later in &told[2..] {
         let replica = &later.replicas[&owner(1)];
-        assert_eq!(replica.damaged, None);
+        assert_eq!(replica.corrupt, None);
         assert_eq!(replica.hard_state.commit, Index(6));
         assert_eq!((replica.hard_state.term, replica.entries.len()), (Term(8), 1));
     }

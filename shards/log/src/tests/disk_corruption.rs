@@ -64,9 +64,9 @@ fn tampered_in<F>(
     assert!(sim.run_until(|_| done.get() == 2, Duration::from_secs(10)));
 }
 
-pub(super) fn damage_of(outcome: Result<(), ReadError>) -> (i64, Damage) {
+pub(super) fn corruption_of(outcome: Result<(), ReadError>) -> (i64, Corruption) {
     match outcome {
-        Err(ReadError::Damaged { offset, fault, .. }) => (offset.0, fault),
+        Err(ReadError::Corrupt { offset, fault, .. }) => (offset.0, fault),
         other => panic!("damage was not found: {other:?}"),
     }
 }
@@ -78,10 +78,10 @@ fn a_flipped_bit_in_a_batch_is_refused_and_its_neighbours_are_served() {
     // Byte 1000 is inside the payload; 0 to 7 the base offset, 12 to 15 the epoch: both outside
     // the checksum.
     for (at, fault) in [
-        (1_000, Damage::Batch(BatchFault::Checksum)),
-        (7, Damage::Batch(BatchFault::BaseOffset { found: 11, expected: 10 })),
-        (15, Damage::Batch(BatchFault::Epoch { found: 4, expected: 5 })),
-        (16, Damage::Batch(BatchFault::Magic(3))),
+        (1_000, Corruption::Batch(BatchFault::Checksum)),
+        (7, Corruption::Batch(BatchFault::BaseOffset { found: 11, expected: 10 })),
+        (15, Corruption::Batch(BatchFault::Epoch { found: 4, expected: 5 })),
+        (16, Corruption::Batch(BatchFault::Magic(3))),
     ] {
         let flip = move |sim: &Simulation, node, directory: &str| {
             let file = format!("{directory}/00000000000000000000.log");
@@ -90,19 +90,19 @@ fn a_flipped_bit_in_a_batch_is_refused_and_its_neighbours_are_served() {
         tampered(flip, move |bench, partition| {
             let fault = fault.clone();
             async move {
-                let (offset, found) = damage_of(partition.check_from(Offset(0), 4_000).await);
+                let (offset, found) = corruption_of(partition.check_from(Offset(0), 4_000).await);
                 assert_eq!((offset, found), (10, fault));
-                let (offset, _) = damage_of(partition.check_from(Offset(11), 4_000).await);
+                let (offset, _) = corruption_of(partition.check_from(Offset(11), 4_000).await);
                 assert_eq!(offset, 10);
                 partition.check_from(Offset(14), 4_000).await.expect("behind the damage");
-                assert_eq!(bench.context.stats().damaged_reads, 2);
+                assert_eq!(bench.context.stats().corrupt_reads, 2);
             }
         });
     }
 }
 
 #[test]
-fn a_lost_or_damaged_index_is_rebuilt() {
+fn a_lost_or_corrupt_index_is_rebuilt() {
     let name = "00000000000000000000.index";
     let flip = move |sim: &Simulation, node, directory: &str| {
         assert!(sim.disk(node).flip_bits(format!("{directory}/{name}"), 60, 8));
@@ -122,15 +122,15 @@ fn a_lost_or_damaged_index_is_rebuilt() {
 }
 
 #[test]
-fn a_bad_sector_is_damage_of_its_batches_only() {
+fn a_bad_sector_is_corruption_of_its_batches_only() {
     let spoil = |sim: &Simulation, node, directory: &str| {
         let file = format!("{directory}/00000000000000000000.log");
         assert!(sim.disk(node).spoil_sectors(&file, 3 * 4096, 1));
     };
     tampered(spoil, |_, partition| async move {
         // Batches have two offsets and 1,561 bytes, so the eighth one reaches into that block.
-        let (offset, fault) = damage_of(partition.check_from(Offset(0), 40_000).await);
-        assert!(offset == 14 && matches!(fault, Damage::Unreadable(_)), "{offset}: {fault}");
+        let (offset, fault) = corruption_of(partition.check_from(Offset(0), 40_000).await);
+        assert!(offset == 14 && matches!(fault, Corruption::Unreadable(_)), "{offset}: {fault}");
         partition.check_from(Offset(60), 4_000).await.expect("the others are served");
     });
 }
@@ -168,18 +168,18 @@ fn an_index_that_leads_astray_is_not_believed() {
     tampered(replace, |bench, partition| async move {
         partition.check_from(Offset(30), 4_000).await.expect("rebuilt");
         assert_eq!(bench.context.stats().index_rebuilds, 1);
-        assert_eq!(bench.context.stats().damaged_reads, 0);
+        assert_eq!(bench.context.stats().corrupt_reads, 0);
     });
 }
 
 #[test]
-fn a_missing_or_short_segment_is_damage() {
+fn a_missing_or_short_segment_is_corruption() {
     let remove = |sim: &Simulation, node, directory: &str| {
         assert!(sim.disk(node).remove_file(format!("{directory}/00000000000000000000.log")));
     };
     tampered(remove, |_, partition| async move {
-        let (offset, fault) = damage_of(partition.check_from(Offset(3), 4_000).await);
-        assert_eq!((offset, fault), (3, Damage::Missing));
+        let (offset, fault) = corruption_of(partition.check_from(Offset(3), 4_000).await);
+        assert_eq!((offset, fault), (3, Corruption::Missing));
         partition.check_from(Offset(60), 4_000).await.expect("the others are served");
     });
     let cut = |sim: &Simulation, node, directory: &str| {
@@ -190,13 +190,13 @@ fn a_missing_or_short_segment_is_damage() {
         partition.check_from(Offset(0), 4_000).await.expect_err("cut");
         let policy = RetentionConfig { delete: true, retention_ms: 1, retention_bytes: -1 };
         let outcome = partition.log.retention(&policy).await.map(|_| ());
-        assert!(matches!(damage_of(outcome), (0, Damage::Map(_))));
+        assert!(matches!(corruption_of(outcome), (0, Corruption::Map(_))));
     });
 }
 
 /// No file says how long a segment was; that its neighbour begins further on does.
 #[test]
-fn a_segment_gone_from_among_others_is_damage() {
+fn a_segment_gone_from_among_others_is_corruption() {
     for remove in [true, false] {
         let gone = Rc::new(Cell::new(0));
         let told = Rc::clone(&gone);
@@ -219,11 +219,14 @@ fn a_segment_gone_from_among_others_is_damage() {
         tampered(spoil, move |_, partition| {
             let at = gone.get();
             async move {
-                let (offset, fault) = damage_of(partition.check_from(Offset(at), 4_000).await);
+                let (offset, fault) = corruption_of(partition.check_from(Offset(at), 4_000).await);
                 let gone = match remove {
-                    true => fault == Damage::Truncated,
+                    true => fault == Corruption::Truncated,
                     false => {
-                        matches!(fault, Damage::ForeignSegment(ForeignSegment { found: None, .. }))
+                        matches!(
+                            fault,
+                            Corruption::ForeignSegment(ForeignSegment { found: None, .. })
+                        )
                     }
                 };
                 assert!(offset == at && gone, "at {offset}: {fault}");
@@ -236,7 +239,7 @@ fn a_segment_gone_from_among_others_is_damage() {
 /// The last batch of a segment, whole but not of the length in offsets that its neighbour says, and
 /// no map to tell that it is another's: readers would get what follows twice, or wait for ever.
 #[test]
-fn a_last_batch_that_ends_elsewhere_is_damage() {
+fn a_last_batch_that_ends_elsewhere_is_corruption() {
     for records in [1, 3] {
         let replace = move |sim: &Simulation, node, directory: &str| {
             let disk = sim.disk(node);
@@ -248,11 +251,11 @@ fn a_last_batch_that_ends_elsewhere_is_damage() {
         };
         tampered(replace, move |_, partition| async move {
             let from = Offset(48 + i64::from(records == 1));
-            let (offset, fault) = damage_of(partition.check_from(from, 4_000).await);
+            let (offset, fault) = corruption_of(partition.check_from(from, 4_000).await);
             let beyond = BatchFault::Beyond { found: 51, end: 50 };
             match records {
-                1 => assert_eq!((offset, fault), (from.0, Damage::Truncated)),
-                _ => assert_eq!((offset, fault), (from.0, Damage::Batch(beyond))),
+                1 => assert_eq!((offset, fault), (from.0, Corruption::Truncated)),
+                _ => assert_eq!((offset, fault), (from.0, Corruption::Batch(beyond))),
             }
         });
     }

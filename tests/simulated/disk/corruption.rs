@@ -1,4 +1,4 @@
-//! Bit rot: every kind of file, each way to be damaged, at many places.
+//! Bit rot: every kind of file, each way to be corrupted, at many places.
 //!
 //! Each case starts a broker on a disk of which one file (two, where they are swapped) is not what
 //! was written. The test prints a table of the outcomes.
@@ -85,9 +85,9 @@ impl Kind {
     }
 }
 
-/// How a file is damaged.
+/// How a file is corrupted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Damage {
+pub enum Corruption {
     Flip {
         position: u64,
         mask: u8,
@@ -120,7 +120,7 @@ pub enum Damage {
     Empty,
 }
 
-impl Damage {
+impl Corruption {
     pub const NAMES: [&'static str; 11] = [
         "one bit flipped",
         "truncated",
@@ -137,17 +137,17 @@ impl Damage {
 
     fn number(&self) -> usize {
         match self {
-            Damage::Flip { .. } => 0,
-            Damage::Truncate { .. } => 1,
-            Damage::ZeroBlock { .. } => 2,
-            Damage::ZeroFrom { .. } => 3,
-            Damage::Swap { .. } => 4,
-            Damage::Copy { .. } => 5,
-            Damage::Older => 6,
-            Damage::Remove => 7,
-            Damage::RemoveFrom => 8,
-            Damage::RemoveDirectory => 9,
-            Damage::Empty => 10,
+            Corruption::Flip { .. } => 0,
+            Corruption::Truncate { .. } => 1,
+            Corruption::ZeroBlock { .. } => 2,
+            Corruption::ZeroFrom { .. } => 3,
+            Corruption::Swap { .. } => 4,
+            Corruption::Copy { .. } => 5,
+            Corruption::Older => 6,
+            Corruption::Remove => 7,
+            Corruption::RemoveFrom => 8,
+            Corruption::RemoveDirectory => 9,
+            Corruption::Empty => 10,
         }
     }
 }
@@ -179,7 +179,7 @@ pub struct Ground {
     spots: Spots,
 }
 
-/// Positions that every place of damage is chosen from, by kind and file.
+/// Positions that every place of corruption is chosen from, by kind and file.
 type Spots = BTreeMap<(Kind, String), Vec<u64>>;
 
 /// Where pointers stand, and the blocks that they lead to: those that were not in the segment
@@ -248,7 +248,7 @@ impl Ground {
     }
 
     /// Every file with what may happen to it; `more` times as many places as in a short run.
-    pub fn cases(&self, more: usize) -> Vec<(String, Kind, Damage)> {
+    pub fn cases(&self, more: usize) -> Vec<(String, Kind, Corruption)> {
         let mut dice = fastrand(self.files.len() as u64);
         let mut cases = Vec::new();
         for kind in Kind::ALL {
@@ -258,11 +258,15 @@ impl Ground {
             for (place, path) in files.iter().enumerate() {
                 if place % step == 0 || place + 1 == files.len() {
                     let spots = self.spots.get(&(kind, (*path).clone())).map(Vec::as_slice);
-                    let damages = match spots {
-                        Some(spots) => self.damages_at(path, spots, more, &mut dice),
-                        None => self.damages(path, &files, place, more, &mut dice),
+                    let corruptions = match spots {
+                        Some(spots) => self.corruptions_at(path, spots, more, &mut dice),
+                        None => self.corruptions(path, &files, place, more, &mut dice),
                     };
-                    cases.extend(damages.into_iter().map(|damage| ((*path).clone(), kind, damage)));
+                    cases.extend(
+                        corruptions
+                            .into_iter()
+                            .map(|corruption| ((*path).clone(), kind, corruption)),
+                    );
                 }
             }
         }
@@ -278,53 +282,58 @@ impl Ground {
         }
     }
 
-    /// Some spots of a file that is damaged everywhere else by [`Ground::damages`].
-    fn damages_at(
+    /// Some spots of a file that is corrupted everywhere else by [`Ground::corruptions`].
+    fn corruptions_at(
         &self,
         path: &str,
         spots: &[u64],
         more: usize,
         dice: &mut impl FnMut(u64) -> u64,
-    ) -> Vec<Damage> {
+    ) -> Vec<Corruption> {
         let any = |dice: &mut dyn FnMut(u64) -> u64| spots[dice(spots.len() as u64) as usize];
-        let mut damages = Vec::new();
+        let mut corruptions = Vec::new();
         for _ in 0..12 * more {
-            damages.push(Damage::Flip { position: any(dice), mask: 1 << dice(8) });
+            corruptions.push(Corruption::Flip { position: any(dice), mask: 1 << dice(8) });
         }
         for _ in 0..4 * more {
-            damages.push(Damage::ZeroBlock { position: any(dice) / 4096 * 4096 });
-            damages.push(Damage::Truncate { length: any(dice) });
+            corruptions.push(Corruption::ZeroBlock { position: any(dice) / 4096 * 4096 });
+            corruptions.push(Corruption::Truncate { length: any(dice) });
         }
         if Kind::of(path) == Some(Kind::Segment) {
-            damages.push(Damage::ZeroFrom { position: spots[0] / 4096 * 4096 });
+            corruptions.push(Corruption::ZeroFrom { position: spots[0] / 4096 * 4096 });
         }
-        damages
+        corruptions
     }
 
-    fn damages(
+    fn corruptions(
         &self,
         path: &str,
         files: &[&String],
         place: usize,
         more: usize,
         dice: &mut impl FnMut(u64) -> u64,
-    ) -> Vec<Damage> {
+    ) -> Vec<Corruption> {
         let bytes = &self.files[path];
         let length = bytes.len() as u64;
-        let mut damages = vec![Damage::Remove];
+        let mut corruptions = vec![Corruption::Remove];
         if length > 0 {
-            damages
-                .extend([0, 1, length / 2, length - 1].map(|length| Damage::Truncate { length }));
-            damages.push(Damage::ZeroFrom { position: 0 });
-            damages.push(Damage::ZeroFrom { position: length / 2 / 4096 * 4096 });
+            corruptions.extend(
+                [0, 1, length / 2, length - 1].map(|length| Corruption::Truncate { length }),
+            );
+            corruptions.push(Corruption::ZeroFrom { position: 0 });
+            corruptions.push(Corruption::ZeroFrom { position: length / 2 / 4096 * 4096 });
         }
         if Kind::of(path) == Some(Kind::Log) {
             // Nothing that is left of the log tells of what stood there.
-            damages.extend([Damage::RemoveFrom, Damage::RemoveDirectory, Damage::Empty]);
+            corruptions.extend([
+                Corruption::RemoveFrom,
+                Corruption::RemoveDirectory,
+                Corruption::Empty,
+            ]);
             let places = (4096..length).step_by(5 * 4096);
             let written = places.filter(|at| bytes[*at as usize] != 0);
-            let written = written.map(|position| Damage::ZeroFrom { position });
-            damages.extend(written);
+            let written = written.map(|position| Corruption::ZeroFrom { position });
+            corruptions.extend(written);
         }
         let flips = if length <= 512 { length } else { 12 * more as u64 };
         let used: Vec<u64> = (0..length).filter(|at| bytes[*at as usize] != 0).collect();
@@ -335,11 +344,11 @@ impl Ground {
                 _ if number % 4 != 0 && !used.is_empty() => used[dice(used.len() as u64) as usize],
                 _ => dice(length),
             };
-            damages.push(Damage::Flip { position, mask: 1 << dice(8) });
+            corruptions.push(Corruption::Flip { position, mask: 1 << dice(8) });
         }
         for _ in 0..(2 * more).min(used.len()) {
             let position = used[dice(used.len() as u64) as usize] / 4096 * 4096;
-            damages.push(Damage::ZeroBlock { position });
+            corruptions.push(Corruption::ZeroBlock { position });
         }
         let mut siblings = vec![(place + 1) % files.len(), (place + files.len() / 2) % files.len()];
         // The same segment of another partition, and of another topic.
@@ -348,13 +357,13 @@ impl Ground {
         siblings.sort_unstable();
         siblings.dedup();
         for sibling in siblings.into_iter().filter(|sibling| *sibling != place) {
-            damages.push(Damage::Swap { with: files[sibling].clone() });
-            damages.push(Damage::Copy { from: files[sibling].clone() });
+            corruptions.push(Corruption::Swap { with: files[sibling].clone() });
+            corruptions.push(Corruption::Copy { from: files[sibling].clone() });
         }
         if self.older.get(path).is_some_and(|older| older != bytes) {
-            damages.push(Damage::Older);
+            corruptions.push(Corruption::Older);
         }
-        damages
+        corruptions
     }
 
     /// The pairs of segments of one topic that differ in nothing but what their records say.
@@ -389,49 +398,49 @@ impl Ground {
         self.files.keys().filter(of)
     }
 
-    /// The disk with that damage.
-    pub fn damaged(&self, path: &str, damage: &Damage) -> DiskImage {
+    /// The disk with that corruption.
+    pub fn corrupted(&self, path: &str, corruption: &Corruption) -> DiskImage {
         let sim = Simulation::new(0, author::options());
         let node = sim.add_node("disk", 1, |_| std::future::pending::<()>());
         let disk = sim.disk(node);
         disk.replace(&self.image);
-        let done = match damage {
-            Damage::Flip { position, mask } => disk.flip_bits(path, *position, *mask),
-            Damage::Truncate { length } => disk.truncate_file(path, *length),
-            Damage::ZeroBlock { position } => {
+        let done = match corruption {
+            Corruption::Flip { position, mask } => disk.flip_bits(path, *position, *mask),
+            Corruption::Truncate { length } => disk.truncate_file(path, *length),
+            Corruption::ZeroBlock { position } => {
                 let left = self.files[path].len() as u64 - position;
                 disk.overwrite(path, *position, &vec![0; left.min(4096) as usize])
             }
-            Damage::ZeroFrom { position } => {
+            Corruption::ZeroFrom { position } => {
                 let left = self.files[path].len() as u64 - position;
                 disk.overwrite(path, *position, &vec![0; left as usize])
             }
-            Damage::Swap { with } => {
+            Corruption::Swap { with } => {
                 disk.write_file(path, &self.files[with]) && disk.write_file(with, &self.files[path])
             }
-            Damage::Copy { from } => disk.write_file(path, &self.files[from]),
-            Damage::Older => disk.write_file(path, &self.older[path]),
-            Damage::Remove => disk.remove_file(path),
-            Damage::RemoveFrom => {
+            Corruption::Copy { from } => disk.write_file(path, &self.files[from]),
+            Corruption::Older => disk.write_file(path, &self.older[path]),
+            Corruption::Remove => disk.remove_file(path),
+            Corruption::RemoveFrom => {
                 let kind = Kind::of(path);
                 let later = |other: &&String| other.as_str() >= path && Kind::of(other) == kind;
                 self.beside(path).filter(later).all(|path| disk.remove_file(path))
             }
-            Damage::RemoveDirectory => self.beside(path).all(|path| disk.remove_file(path)),
-            Damage::Empty => {
+            Corruption::RemoveDirectory => self.beside(path).all(|path| disk.remove_file(path)),
+            Corruption::Empty => {
                 let mut logs = self.beside(path).filter(|other| Kind::of(other) == Kind::of(path));
                 logs.all(|path| disk.overwrite(path, 4096, &vec![0; self.files[path].len() - 4096]))
             }
         };
-        assert!(done, "{path}: {damage:?}");
+        assert!(done, "{path}: {corruption:?}");
         disk.after(CrashKind::Kill, 0)
     }
 
-    pub fn run(&self, path: &str, damage: &Damage, seed: u64, plan: Plan) -> Outcome {
-        reader::read(&self.damaged(path, damage), &self.known, seed, plan)
+    pub fn run(&self, path: &str, corruption: &Corruption, seed: u64, plan: Plan) -> Outcome {
+        reader::read(&self.corrupted(path, corruption), &self.known, seed, plan)
     }
 
-    pub fn undamaged(&self, seed: u64) -> Outcome {
+    pub fn uncorrupted(&self, seed: u64) -> Outcome {
         reader::read(&self.image, &self.known, seed, Plan::default())
     }
 
@@ -462,13 +471,13 @@ struct Row {
     not_started: usize,
 }
 
-/// The outcomes, by kind of file and of damage.
+/// The outcomes, by kind of file and of corruption.
 #[derive(Default)]
 pub struct Table(BTreeMap<(Kind, usize), Row>);
 
 impl Table {
-    pub fn add(&mut self, kind: Kind, damage: &Damage, outcome: &Outcome) {
-        let row = self.0.entry((kind, damage.number())).or_default();
+    pub fn add(&mut self, kind: Kind, corruption: &Corruption, outcome: &Outcome) {
+        let row = self.0.entry((kind, corruption.number())).or_default();
         match outcome {
             Outcome::NotStarted(_) => row.not_started += 1,
             _ if outcome.is_whole() => row.whole += 1,
@@ -482,12 +491,13 @@ impl Table {
             "| file | damage | cases | all is served | the damaged part is refused | no start |\n\
              |---|---|---|---|---|---|\n",
         );
-        for ((kind, damage), row) in &self.0 {
+        for ((kind, corruption), row) in &self.0 {
             let Row { whole, refused, not_started } = row;
             let cases = whole + refused + not_started;
-            let (kind, damage) = (kind.name(), Damage::NAMES[*damage]);
-            let line =
-                format!("| {kind} | {damage} | {cases} | {whole} | {refused} | {not_started} |");
+            let (kind, corruption) = (kind.name(), Corruption::NAMES[*corruption]);
+            let line = format!(
+                "| {kind} | {corruption} | {cases} | {whole} | {refused} | {not_started} |"
+            );
             text.push_str(&line);
             text.push('\n');
         }
