@@ -61,7 +61,7 @@ impl SnapshotHead {
 }
 
 /// Whether a snapshot is valid. raft-rs would panic over others.
-pub(crate) fn is_whole(snapshot: &Snapshot) -> bool {
+pub(crate) fn is_valid(snapshot: &Snapshot) -> bool {
     let metadata = snapshot.get_metadata();
     let (index, term) = (Index(metadata.index), Term(metadata.term));
     SnapshotHead::split(&snapshot.data).is_some_and(|(head, _)| {

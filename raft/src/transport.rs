@@ -223,7 +223,7 @@ fn check_message(message: &Message) -> Result<(), TransportError> {
     if message.term == 0 || message.snapshot.is_some() != carries_snapshot {
         return Err(TransportError::Kind(message.msg_type));
     }
-    if message.snapshot.as_ref().is_some_and(|snapshot| !snapshot::is_whole(snapshot)) {
+    if message.snapshot.as_ref().is_some_and(|snapshot| !snapshot::is_valid(snapshot)) {
         return Err(TransportError::Snapshot);
     }
     let (mut index, mut term) = (message.index, message.log_term);

@@ -12,7 +12,7 @@ pub const BATCH_BYTES: usize = 50_000;
 pub const PARTITIONS: i32 = 4;
 
 /// Asserts that each partition of `orders` returns at least the given number of batches.
-pub fn assert_whole(broker: &Broker, batches: usize) {
+pub fn assert_intact(broker: &Broker, batches: usize) {
     let mut wire = Wire::connect(broker.port());
     eventually("all lead", || !fetch_from(&mut wire, PARTITIONS, 1 << 17, 1 << 20).contains(&0));
     for partition in 0..PARTITIONS {
@@ -59,7 +59,7 @@ fn kept_records_outlive_the_wal_and_its_shard_and_are_copied_on_request() {
         || std::fs::read(&segment).unwrap()[..8 << 20] == std::fs::read(&copy).unwrap()[..8 << 20];
     assert!(!is_copy());
     broker.restart_with(&[&flags[..], &["--shards", "3"]].concat());
-    assert_whole(&broker, BATCHES);
+    assert_intact(&broker, BATCHES);
     let set = run(&["broker", "config", "set", "wal.keep.files=never", "-b", &broker.address()]);
     assert!(set.status.success(), "{set:?}");
     eventually("the holes are filled", || metric(&broker, "chronik_kept_wal_bytes") == 0.0);
@@ -67,5 +67,5 @@ fn kept_records_outlive_the_wal_and_its_shard_and_are_copied_on_request() {
     assert_eq!(files(&data, ".kept").len(), 0);
     assert!(is_copy());
     broker.restart();
-    assert_whole(&broker, BATCHES);
+    assert_intact(&broker, BATCHES);
 }

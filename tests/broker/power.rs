@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use crate::budgets::{metric, produce_to};
 use crate::disks::Topic;
 use crate::kept::create_topic;
-use crate::kept_files::{assert_whole, BATCH_BYTES, PARTITIONS};
+use crate::kept_files::{assert_intact, BATCH_BYTES, PARTITIONS};
 use crate::load::Load;
 use crate::support::device::Device;
 use crate::support::wire::Wire;
@@ -122,7 +122,7 @@ fn kept_files_survive_lost_power_while_holes_are_made_and_filled() {
             broker.kill();
             device.restore_power(seed as u64);
             broker.restart_with(&keeping("always"));
-            assert_whole(broker, batches);
+            assert_intact(broker, batches);
         };
         assert_eq!(create_topic(&mut Wire::connect(broker.port()), "orders", PARTITIONS), 0);
         let mut batches = 0;

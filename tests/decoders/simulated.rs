@@ -130,7 +130,7 @@ pub const WAL_OPTIONS: WalOptions = WalOptions {
 };
 pub const IDENTITY: Identity = Identity { node: [7; 16], shard: ShardId(0), generation: 1 };
 
-/// A log whose frames are whole and whose records say anything: recovery, and the Raft groups on
+/// A log whose frames are intact and whose records say anything: recovery, and the Raft groups on
 /// it. Each record is kind, flags, group and replica, index, term, length of the body, body; kind
 /// 255 begins another frame.
 pub fn replay(bytes: &[u8]) {

@@ -92,8 +92,10 @@ impl OldLog {
         let mut new = faults.into_iter().filter(|(file, _)| *file >= handled).map(|(_, what)| what);
         let is_unsettled = log.replicas.remove(&LOG_ITSELF).is_some_and(|it| it.fence.is_some());
         let unsettled = is_unsettled.then(|| "records are lost".to_owned());
-        let gap =
-            log.replicas.iter().find(|(_, replica)| replica.fence.is_none() && !replica.is_whole());
+        let gap = log
+            .replicas
+            .iter()
+            .find(|(_, replica)| replica.fence.is_none() && !replica.is_intact());
         let gap = gap.map(|(owner, _)| format!("entries of {owner} are missing"));
         match new.next().or(unsettled).or(gap) {
             Some(what) => Err(Cause::log_corrupt(shard, what)),

@@ -69,7 +69,7 @@ impl Leaders {
     }
 
     /// Whether besides all replicas are in sync.
-    pub(crate) fn are_whole(&self) -> bool {
+    pub(crate) fn are_healthy(&self) -> bool {
         self.are_complete() && self.partitions.iter().all(|partition| partition.all_in_sync)
     }
 

@@ -76,13 +76,13 @@ impl Cluster {
 
     /// Waits until every node shows that all partitions of a topic have a leader, and all of their
     /// replicas in sync. Returns what the last one shows.
-    pub(crate) fn wait_until_whole(
+    pub(crate) fn wait_until_healthy(
         &self,
         topic: &str,
         partitions: usize,
     ) -> Result<Leaders, PerfError> {
         let topics = [topic.to_owned()];
-        self.wait_for("all replicas in sync", &topics, partitions, Leaders::are_whole)
+        self.wait_for("all replicas in sync", &topics, partitions, Leaders::are_healthy)
     }
 
     fn wait_for(

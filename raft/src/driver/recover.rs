@@ -126,11 +126,11 @@ fn restore_entries(log: &mut GroupLog, replica: &RecoveredReplica) -> Result<(),
         let own = found.prefix.slice(skip..);
         let (kind, descriptor) = entry::decode(&own).ok_or(Fence::Entry(found.index))?;
         let prefix = own.slice(DESCRIPTOR_BYTES..);
-        let is_whole = || {
+        let is_intact = || {
             prefix.len() == descriptor.length as usize
                 && ConfChangeV2::decode(prefix.clone()).is_ok()
         };
-        if kind == EntryKind::Membership && !is_whole() {
+        if kind == EntryKind::Membership && !is_intact() {
             return Err(Fence::Entry(found.index));
         }
         log.restore(Slot {

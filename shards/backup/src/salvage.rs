@@ -21,7 +21,7 @@ pub type Unreadable = (u64, Error);
 /// later restore points, because the disks may not have their records any more. What was in packs is uploaded again.
 pub(crate) async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
     let Some(&newest) = numbers.last() else { return Ok(Catalog::default()) };
-    let mut catalog = last_whole(store, numbers).await?;
+    let mut catalog = last_intact(store, numbers).await?;
     let whole = catalog.number();
     if whole < newest {
         let unreadable =
@@ -52,7 +52,7 @@ pub async fn load_despite_corruption(
         loaded => return Ok((loaded?, Vec::new())),
     }
     let first = number.saturating_sub(CORRUPT_MAX as u64).max(1);
-    let mut catalog = last_whole(store, &Vec::from_iter(first..=number)).await?;
+    let mut catalog = last_intact(store, &Vec::from_iter(first..=number)).await?;
     let unreadable = add_later(store, &mut catalog, number, |state| *state).await?;
     if catalog.summary.cluster.is_empty() {
         return Err(unreadable.into_iter().next_back().map_or(Error::Gap, |(_, loss)| loss));
@@ -65,8 +65,8 @@ pub async fn load_despite_corruption(
     Ok((catalog, unreadable))
 }
 
-/// The catalog of the last of these restore points whose chain is whole. Without one, an empty catalog before the restore points searched.
-async fn last_whole(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
+/// The catalog of the last of these restore points whose chain is intact. Without one, an empty catalog before the restore points searched.
+async fn last_intact(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
     let mut below = u64::MAX;
     for &number in numbers.iter().rev().take(CORRUPT_MAX) {
         if number >= below {

@@ -1,4 +1,4 @@
-//! Checks that a restore point can be restored, and that the history is whole. It needs only the bucket, and writes nothing.
+//! Checks that a restore point can be restored, and that the history is intact. It needs only the bucket, and writes nothing.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

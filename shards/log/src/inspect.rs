@@ -69,7 +69,7 @@ pub struct SegmentReport {
 impl SegmentReport {
     /// The chain ends where the `.map` of a closed segment says, or where an active one is sealed, and
     /// nothing of it is corrupt or another segment's.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         let closed = self.map.as_ref().ok().and_then(|map| map.closed);
         let ends_right = match (closed, self.sealed) {
             (Some(facts), _) => (facts.length, facts.next_offset) == (self.end.0, self.next_offset),

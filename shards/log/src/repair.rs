@@ -2,7 +2,7 @@
 //!
 //! [`LogSurvey::take`] reads every batch, and changes nothing except that it completes an
 //! interrupted segment swap. [`LogSurvey::repair`] makes corrupt
-//! segments whole, with placeholders for lost records ([`placeholder`]), and closes the one that was
+//! segments intact, with placeholders for lost records ([`placeholder`]), and closes the one that was
 //! being written where that is asked for; the caller then writes the checkpoint that it gives. On one
 //! shard, with nobody else in the directory.
 
@@ -286,7 +286,7 @@ impl LogSurvey {
     /// Whether [`LogSurvey::repair`] replaces files.
     pub fn replaces_files(&self, close: bool) -> bool {
         let active = self.active.iter().filter(|_| close);
-        self.corrupt.iter().chain(active).any(|segment| !segment.is_whole())
+        self.corrupt.iter().chain(active).any(|segment| !segment.is_intact())
     }
 
     /// Links the corrupt segments to the kept WAL files with their batches. Call it for all corrupt
@@ -305,7 +305,7 @@ impl LogSurvey {
         self.producers.as_deref()
     }
 
-    /// Makes the corrupt segments whole; `aside` is where files that are replaced get a second name.
+    /// Makes the corrupt segments intact; `aside` is where files that are replaced get a second name.
     /// With `close` the segment that was being written is closed, and [`LogSurvey::checkpoint`] must follow:
     /// without it the partition cannot be opened any more.
     pub async fn repair(&self, aside: Option<&Dir>, close: bool) -> io::Result<()> {
@@ -346,7 +346,7 @@ impl LogSurvey {
         Ok(checkpoint.encode(&self.identity).into())
     }
 
-    /// Reads all segments again, which must be whole and closed. `each` is given the first bytes of every
+    /// Reads all segments again, which must be intact and closed. `each` is given the first bytes of every
     /// batch, which are enough for a marker.
     pub async fn for_each_batch(&self, mut each: impl FnMut(&[u8])) -> io::Result<()> {
         let files = &self.context.files;

@@ -81,12 +81,12 @@ impl Move {
             }
             _ => None,
         };
-        let corruption = (leader.condition != Condition::Whole).then(|| {
+        let corruption = (leader.condition != Condition::Intact).then(|| {
             format!("the damaged replica on node {source}: if no intact replica takes over, stop that node and run `chronik-server repair`")
         });
         // No replica is removed while those that stay are corrupt.
         let is_corrupt = |node: &NodeId| {
-            survey.report(group, *node).is_some_and(|it| it.condition != Condition::Whole)
+            survey.report(group, *node).is_some_and(|it| it.condition != Condition::Intact)
         };
         let corrupt = wanted.iter().map(|it| it.node).filter(is_corrupt);
         let bytes_left = new.clone().map(lacks).sum();

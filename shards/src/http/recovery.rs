@@ -74,7 +74,7 @@ fn describe(stalled: &Stalled) -> StalledPartition {
         let running = report.as_ref().filter(|it| it.condition != Condition::Offline);
         let state = match report.as_ref().map(|report| report.condition) {
             None => "silent",
-            Some(Condition::Whole) => "whole",
+            Some(Condition::Intact) => "whole",
             Some(Condition::Unreadable) => "damaged",
             Some(Condition::Offline) => "offline",
         };

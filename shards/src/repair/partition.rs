@@ -1,7 +1,7 @@
 //! One partition: what is wrong with it, what that costs, and how it is repaired.
 //!
 //! Looking changes nothing. A repair goes in this order, so that it can be interrupted anywhere and
-//! begun again: fence the replica; put entries into its log; make its segments whole; write the
+//! begun again: fence the replica; put entries into its log; make its segments intact; write the
 //! checkpoint and lift the fence. Until the last step the broker keeps the partition offline.
 
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! Rebuilds a repaired partition's producer states, if they are lost or if a replay would merge two
 //! transactions across a gap (`transactions.rs`).
 //!
-//! Runs when the segments are whole and the log has all its entries again. Reads only.
+//! Runs when the segments are intact and the log has all its entries again. Reads only.
 
 use log::repair::LogSurvey;
 use log::PartitionIdentity;

@@ -104,7 +104,7 @@ impl Stats {
         self.refills.get()
     }
 
-    /// The scrub has found so many bytes to be whole.
+    /// The scrub has found so many bytes to be intact.
     pub(crate) fn count_scrubbed(&self, bytes: u64) {
         self.scrubbed_bytes.set(self.scrubbed_bytes.get() + bytes);
     }

@@ -28,7 +28,7 @@ fn a_node_with_a_full_disk_loses_its_leaderships_and_nothing_else() {
     assert!(deleted.status.success(), "{deleted:?}");
     drop(foreign);
     tell("the disk has space again");
-    let is_whole = |it: &Partition| it.leader == it.replicas[0] && it.in_sync.len() == 3;
-    cluster.wait_for_partitions(2, TOPIC, is_whole);
+    let is_healthy = |it: &Partition| it.leader == it.replicas[0] && it.in_sync.len() == 3;
+    cluster.wait_for_partitions(2, TOPIC, is_healthy);
     judge(&cluster, load);
 }

@@ -78,10 +78,10 @@ impl Operator {
                 });
             }
         }
-        self.wait_until_whole();
+        self.wait_until_healthy();
     }
 
-    fn wait_until_whole(&self) {
+    fn wait_until_healthy(&self) {
         eventually("the cluster is whole", || {
             let status = json(self.ports[0], "/cluster/status");
             status["reachable"] == NODES
@@ -111,7 +111,7 @@ fn nothing_acknowledged_is_lost_to_an_operator() {
     load.wait_for_acknowledged(500);
     let outcome = load.finish();
     outcome.assert_sound();
-    operator.wait_until_whole();
+    operator.wait_until_healthy();
     let described = succeeds(operator.ports[0], &format!("topic describe {TOPIC}"));
     let rows = described.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let placed: BTreeMap<i32, &str> =

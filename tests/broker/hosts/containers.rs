@@ -156,7 +156,7 @@ fn killed_with_many_shards(container: &Container) -> Broker {
 }
 
 #[test]
-fn a_directory_of_more_shards_than_the_quota_opens_whole() {
+fn a_directory_of_more_shards_than_the_quota_opens_intact() {
     let container = Container::new();
     let mut broker = killed_with_many_shards(&container);
     broker.restart_with(&[]);

@@ -78,7 +78,7 @@ fn a_setting_or_the_installation_opens_the_ports() {
 
 /// The second node first runs as earlier releases did: on all addresses, under the machine's name.
 #[test]
-fn a_cluster_on_one_host_closes_its_raft_ports_and_stays_whole() {
+fn a_cluster_on_one_host_closes_its_raft_ports_and_stays_healthy() {
     let seed =
         format!("--bootstrap --node-id 1 --advertised-addr localhost --kafka-port {}", two_ports());
     let seed = Broker::start_with(&words(&seed));

@@ -29,7 +29,7 @@ const THROTTLE: &str = "auto.balance.bytes.per.second";
 const SECOND: &str = "/proc/self/cwd/second";
 
 #[test]
-fn a_grant_cordons_and_a_move_of_the_balancer_open_whole_and_go_on() {
+fn a_grant_cordons_and_a_move_of_the_balancer_open_intact_and_go_on() {
     for release in releases().iter().filter(|release| has_grants(release)) {
         for name in endings().map(|ending| format!("level-10-{ending}")) {
             let setup = Setup::of(release);

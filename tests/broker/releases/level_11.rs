@@ -39,7 +39,7 @@ const POLICY_VIOLATION: i16 = 44;
 const INVALID_RECORD: i16 = 87;
 
 #[test]
-fn a_strict_cluster_with_groups_validation_and_an_ordered_queue_opens_whole_and_goes_on() {
+fn a_strict_cluster_with_groups_validation_and_an_ordered_queue_opens_intact_and_goes_on() {
     for release in releases().iter().filter(|release| has_policy(release)) {
         for name in endings().map(|ending| format!("level-11-{ending}")) {
             let mut strict = Strict::new(release);

@@ -20,7 +20,7 @@ const PAIRS: [(&str, Option<&str>); 3] =
     [("spared", None), ("wanted", Some("true")), ("unspared", Some("false"))];
 
 #[test]
-fn holes_spares_and_cached_writes_open_whole_and_go_on() {
+fn holes_spares_and_cached_writes_open_intact_and_go_on() {
     for release in releases().iter().filter(|release| has_holes(release)) {
         for name in endings().map(|ending| format!("level-9-{ending}")) {
             let setup = Setup::of(release);

@@ -9,7 +9,7 @@ use requests::text;
 
 use super::nodes::{message, Nodes};
 use super::setup::{admin_token_file, Setup};
-use super::{assert_whole, open_cluster, open_node, workload, BEFORE_LEVELS, FIRST};
+use super::{assert_intact, open_cluster, open_node, workload, BEFORE_LEVELS, FIRST};
 use crate::cluster::Cluster;
 use crate::support::http::get;
 use crate::support::wire::Wire;
@@ -109,7 +109,7 @@ fn the_level_is_raised_when_all_members_respond_and_keeps_old_releases_out() {
     cluster.node(1).wait_for_line("node 3 runs a release that is too old for this cluster");
     cluster.begin(&[2, 3]);
     cluster.wait_until_ready();
-    assert_whole(&setup, &Nodes::of_cluster(&cluster), "cluster-stopped");
+    assert_intact(&setup, &Nodes::of_cluster(&cluster), "cluster-stopped");
 }
 
 #[test]

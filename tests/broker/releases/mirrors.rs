@@ -24,7 +24,7 @@ const GROUPS: [&str; 3] = ["moved", "continued", "conflicting"];
 const LOSS: &str = "the source has deleted records before they were copied";
 
 #[test]
-fn mirrors_in_every_state_open_whole_and_go_on() {
+fn mirrors_in_every_state_open_intact_and_go_on() {
     for release in releases().iter().filter(|release| has_links(release)) {
         let setup = Setup::of(release);
         let mut broker = start(Box::new(|_| {}), unpack(release, NAME), &setup.flags(1));

@@ -1,4 +1,4 @@
-//! The two promises: what a release has stored opens whole, and what a script has used stays.
+//! The two promises: what a release has stored opens intact, and what a script has used stays.
 //!
 //! `tests/releases/COMMIT` has data directories that the binary of that release has written, what it served from
 //! them, and the names of its interface. `tests/releases/add` records them for the next release.
@@ -129,7 +129,7 @@ fn recorded(release: &str, name: &str) -> String {
 }
 
 /// Compares everything that the nodes serve with what the release has served.
-fn assert_whole(setup: &Setup, nodes: &Nodes, name: &str) {
+fn assert_intact(setup: &Setup, nodes: &Nodes, name: &str) {
     let release = &setup.release;
     let found = contents::all(setup, nodes);
     contents::assert_same(&recorded(release, name), &found, &format!("{release}/{name}"));
@@ -153,7 +153,7 @@ fn open_cluster(setup: &Setup, name: &str) -> Cluster {
 }
 
 #[test]
-fn a_node_of_every_release_opens_whole_and_goes_on() {
+fn a_node_of_every_release_opens_intact_and_goes_on() {
     for (release, ending) in
         releases().iter().flat_map(|it| endings().map(move |ending| (it, ending)))
     {
@@ -162,10 +162,10 @@ fn a_node_of_every_release_opens_whole_and_goes_on() {
         let mut broker = open_node(&setup, &name);
         let nodes = Nodes::of_broker(&broker);
         assert_eq!(broker.log().contains("migration: done"), release == FIRST, "{}", broker.log());
-        assert_whole(&setup, &nodes, &name);
+        assert_intact(&setup, &nodes, &name);
         broker.kill();
         broker.restart();
-        assert_whole(&setup, &nodes, &name);
+        assert_intact(&setup, &nodes, &name);
         workload::go_on(&nodes, &recorded(release, &name));
         workload::go_on_with_level_8(&setup, &nodes);
         let before = contents::all(&setup, &nodes);
@@ -179,7 +179,7 @@ fn a_node_of_every_release_opens_whole_and_goes_on() {
 
 /// This is the upgrade by a stop of all nodes, which raises no format level.
 #[test]
-fn a_cluster_of_every_release_opens_whole_and_goes_on() {
+fn a_cluster_of_every_release_opens_intact_and_goes_on() {
     let releases = releases();
     for release in releases.iter().filter(|release| *release != FIRST) {
         for name in endings().map(|ending| format!("cluster-{ending}")) {
@@ -187,7 +187,7 @@ fn a_cluster_of_every_release_opens_whole_and_goes_on() {
             let stored = history::stored_level(release, &format!("{name}-1"));
             let mut cluster = open_cluster(&setup, &name);
             let nodes = Nodes::of_cluster(&cluster);
-            assert_whole(&setup, &nodes, &name);
+            assert_intact(&setup, &nodes, &name);
             workload::go_on(&nodes, &recorded(release, &name));
             // A link needs seconds to find its source. The short variant waits for one node only.
             if short_or_long(false, true) {

@@ -17,7 +17,7 @@ const NAME: &str = "offline";
 const PARTITIONS: i32 = 6;
 
 #[test]
-fn a_node_opens_without_an_offline_directory_and_is_whole_when_that_returns() {
+fn a_node_opens_without_an_offline_directory_and_is_intact_when_that_returns() {
     for release in releases().iter().filter(|release| has_links(release)) {
         let setup = Setup::of(release);
         let parent = unpack(release, NAME);

@@ -10,7 +10,7 @@ use super::levels::{is_at, succeed};
 use super::nodes::{message, Nodes};
 use super::setup::Setup;
 use super::workload::{alter, create, plain, send};
-use super::{assert_whole, open_cluster, open_node, WITH_WINDOW_CHANGES};
+use super::{assert_intact, open_cluster, open_node, WITH_WINDOW_CHANGES};
 use crate::cluster::growing::{json, node, raft_address, reserve_pair};
 use crate::support::{chronik, eventually, output, Broker};
 
@@ -118,7 +118,7 @@ fn an_upgraded_node_remembers_its_settings_before_and_after_its_level_is_raised(
     std::fs::remove_file(broker.data_dir().join("retention")).unwrap();
     broker.restart();
     assert_eq!(retention_at(broker.port(), "orders"), "-1");
-    assert_whole(&setup, &Nodes::of_broker(&broker), "node-killed");
+    assert_intact(&setup, &Nodes::of_broker(&broker), "node-killed");
 }
 
 #[test]

@@ -33,7 +33,7 @@ pub const EXCLUDED: &str = "excluded";
 const EARLIEST_LOCAL: i64 = -4;
 
 #[test]
-fn several_data_directories_and_a_bucket_open_whole_and_go_on() {
+fn several_data_directories_and_a_bucket_open_intact_and_go_on() {
     for (release, name) in archives() {
         let setup = Setup::of(&release);
         let mut broker = open(Box::new(|_| {}), &setup, &name);

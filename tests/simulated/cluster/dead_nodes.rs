@@ -48,9 +48,9 @@ impl ClusterClient {
     pub async fn await_replicas_off(&self, asked: usize, dead: usize) {
         loop {
             let partitions = self.partitions(asked, "spread").await;
-            let is_whole =
+            let is_healthy =
                 partitions.iter().all(|it| (it.replica_nodes.len(), it.isr_nodes.len()) == (3, 3));
-            if is_whole && !self.assignments(asked).await.concat().contains(&dead) {
+            if is_healthy && !self.assignments(asked).await.concat().contains(&dead) {
                 return self.shard.sleep(2 * SECOND).await;
             }
             self.shard.sleep(SECOND).await;

@@ -247,7 +247,7 @@ fn two_corrupt_replicas_of_three_are_refilled_one_after_the_other() {
 
 /// Only the corruption on node 1 is found at first, because nobody reads on node 2.
 #[test]
-fn a_corrupt_replica_stays_if_the_other_one_only_seems_whole() {
+fn a_corrupt_replica_stays_if_the_other_one_only_seems_intact() {
     let cluster =
         with_partition(9, 3, &[1, 2], |options| options.healing.scan_bytes_per_second = 0);
     corrupt_replicas(&cluster, &[1, 2]);
@@ -298,7 +298,7 @@ fn corrupt_replicas(cluster: &Cluster, nodes: &[usize]) {
 
 /// Each of them may have what the others cannot read.
 #[test]
-fn corrupt_replicas_stay_without_a_whole_one_or_if_a_setting_says_so() {
+fn corrupt_replicas_stay_without_an_intact_one_or_if_a_setting_says_so() {
     let settings: [(Tune, &[usize]); 2] =
         [(|_| {}, &[1, 2, 3]), (|options| options.healing.refill_replicas = false, &[1])];
     for (tune, corrupt) in settings {

@@ -1,6 +1,6 @@
 //! Links that are blocked in one direction, in part, or again and again: whoever can form a majority elects, and
 //! keeps its leader. No partition refuses records for more than two seconds, and there is no storm of
-//! elections, neither then nor when the links are whole again.
+//! elections, neither then nor when the links work again.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -480,7 +480,7 @@ impl Table {
         let row = self.0.entry((kind, corruption.number())).or_default();
         match outcome {
             Outcome::NotStarted(_) => row.not_started += 1,
-            _ if outcome.is_whole() => row.whole += 1,
+            _ if outcome.is_intact() => row.whole += 1,
             _ => row.refused += 1,
         }
     }

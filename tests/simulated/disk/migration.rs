@@ -212,7 +212,7 @@ async fn lacking(shard: &Shard, port: u16, batches: &[(String, i32, i64, u32)]) 
 
 /// A third of the next starts lose their power too, and another third have another number of shards.
 #[test]
-fn a_crash_at_any_step_leaves_a_directory_that_one_release_opens_whole() {
+fn a_crash_at_any_step_leaves_a_directory_that_one_release_opens_intact() {
     let old = OldDirectory::load("node-killed");
     let (first, mut switched) = (old.run(&old.image, 1, 2), Vec::new());
     for (number, step) in (0..).zip(old.steps()) {

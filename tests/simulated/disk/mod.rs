@@ -33,8 +33,8 @@ fn number(name: &str) -> Option<usize> {
 fn corruption_is_refused_or_repaired_and_never_served() {
     let size = Size { records: 150, producers: 250, commits: 20, topics: 4, alterations: 520 };
     let ground = Ground::new(1, size);
-    let whole = ground.uncorrupted(1);
-    assert!(whole.is_whole(), "{whole:?}");
+    let intact = ground.uncorrupted(1);
+    assert!(intact.is_intact(), "{intact:?}");
     for kind in Kind::ALL {
         assert!(ground.count(kind) > 0, "the run leaves no {kind:?}");
     }
@@ -51,7 +51,8 @@ fn corruption_is_refused_or_repaired_and_never_served() {
             match &outcome {
                 Outcome::NotStarted(text) => println!("{path} {corruption:?}: no start: {text}"),
                 Outcome::Serves { fates, said } => {
-                    let bad: Vec<_> = fates.iter().filter(|f| f.1 != reader::Fate::Whole).collect();
+                    let bad: Vec<_> =
+                        fates.iter().filter(|f| f.1 != reader::Fate::Intact).collect();
                     println!("{path} {corruption:?}: {bad:?} {said:#?}");
                 }
                 Outcome::Wrong(_) => {}
@@ -111,7 +112,7 @@ fn a_partition_that_only_the_lost_log_knew_is_not_begun_anew() {
             let outcome = ground.run(path, &Corruption::Empty, seed as u64, plan);
             assert_eq!(outcome.wrong(), None, "{path}, {plan:?}");
             assert!(
-                matches!(outcome, Outcome::Serves { .. }) && !outcome.is_whole(),
+                matches!(outcome, Outcome::Serves { .. }) && !outcome.is_intact(),
                 "{outcome:?}"
             );
         }
@@ -131,7 +132,7 @@ fn an_interrupted_start_does_not_forget_what_was_lost() {
         let outcome = ground.run(path, &Corruption::Empty, operation, plan);
         assert_eq!(outcome.wrong(), None, "cut at operation {operation}");
         assert!(
-            matches!(outcome, Outcome::Serves { .. }) && !outcome.is_whole(),
+            matches!(outcome, Outcome::Serves { .. }) && !outcome.is_intact(),
             "cut at operation {operation}: {outcome:?}"
         );
     }
@@ -160,7 +161,7 @@ fn a_power_cut_at_any_operation_loses_nothing_acknowledged() {
         let plan =
             Plan { cut_at: (point % 3 == 1).then_some(1 + point % 40), cut_after: point % 3 == 2 };
         let outcome = reader::read(&image, &known.borrow(), point, plan);
-        assert!(outcome.is_whole(), "cut at operation {at}, {plan:?}: {outcome:?}");
+        assert!(outcome.is_intact(), "cut at operation {at}, {plan:?}: {outcome:?}");
     }
     println!("{points} points of {operations} operations, {pointers} with pointers: nothing lost");
     assert!(pointers as u64 > points / 4, "batches are staged at {pointers} points");

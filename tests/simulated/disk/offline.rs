@@ -165,7 +165,7 @@ fn an_offline_partition_is_left_as_it_is() {
     ground.is_offline();
     ground.sim.run_for(Duration::from_secs(12));
     assert!(disk.read_file(&path) == corrupted, "its file has changed");
-    // With its file it is whole again, so the log has not lost its part either.
+    // With its file it is intact again, so the log has not lost its part either.
     ground.sim.crash(ground.node, CrashKind::Kill);
     assert!(disk.write_file(&path, &whole));
     ground.sim.restart(ground.node);

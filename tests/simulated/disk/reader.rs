@@ -34,7 +34,7 @@ const UNKNOWN_TOPIC: i16 = 3;
 /// What became of one thing that clients knew of.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    Whole,
+    Intact,
     /// An error instead of it, that says so.
     Refused(String),
     /// What must never happen.
@@ -46,7 +46,7 @@ pub enum Fate {
 pub enum Outcome {
     /// The broker did not start, and why.
     NotStarted(String),
-    /// It serves; whatever is not whole stands here. The last are the lines it logged.
+    /// It serves; whatever is corrupt stands here. The last are the lines it logged.
     Serves {
         fates: Vec<(String, Fate)>,
         said: Vec<String>,
@@ -67,9 +67,9 @@ impl Outcome {
         }
     }
 
-    pub fn is_whole(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         matches!(self, Outcome::Serves { fates, .. }
-            if fates.iter().all(|(_, fate)| *fate == Fate::Whole))
+            if fates.iter().all(|(_, fate)| *fate == Fate::Intact))
     }
 }
 
@@ -180,7 +180,7 @@ async fn partition(client: &mut Connection, known: &Known, number: usize) -> Res
     match code {
         0 => {}
         // Nobody was told that the topic exists.
-        UNKNOWN_TOPIC if !known.begun => return Ok(Fate::Whole),
+        UNKNOWN_TOPIC if !known.begun => return Ok(Fate::Intact),
         STORAGE_ERROR => return Ok(Fate::Refused("offline".to_owned())),
         code => return wrong(format!("log start: {code}")),
     }
@@ -268,14 +268,14 @@ async fn times(
             code => return wrong(format!("time of offset {asked}: {code}, offset {offset}")),
         }
     }
-    Ok(Fate::Whole)
+    Ok(Fate::Intact)
 }
 
 async fn offsets(client: &mut Connection, known: &Known) -> Result<Fate, Broken> {
     let mut response = (0, -1);
     if known.commit_sent == 0 {
         // Perhaps there is no topic of offsets yet.
-        return Ok(Fate::Whole);
+        return Ok(Fate::Intact);
     }
     for _ in 0..50 {
         response = client.committed(wire::GROUP, TOPIC, 0).await?;
@@ -287,8 +287,8 @@ async fn offsets(client: &mut Connection, known: &Known) -> Result<Fate, Broken>
     }
     let (committed, sent) = (known.committed, known.commit_sent);
     match response {
-        (0, -1) if committed == 0 => Ok(Fate::Whole),
-        (0, offset) if offset >= committed.max(1) && offset <= sent => Ok(Fate::Whole),
+        (0, -1) if committed == 0 => Ok(Fate::Intact),
+        (0, offset) if offset >= committed.max(1) && offset <= sent => Ok(Fate::Intact),
         (0, offset) => wrong(format!("offset {offset}, acknowledged {committed}, sent {sent}")),
         (code, _) => Ok(Fate::Refused(format!("code {code}"))),
     }
@@ -307,5 +307,5 @@ async fn topics(client: &mut Connection, known: &Known) -> Result<Fate, Broken> 
     if known.begun && !there.contains(&TOPIC.to_owned()) {
         return wrong(format!("{TOPIC} is gone"));
     }
-    Ok(Fate::Whole)
+    Ok(Fate::Intact)
 }

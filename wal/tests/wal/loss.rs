@@ -107,7 +107,7 @@ impl Ground {
         }
     }
 
-    fn is_whole(&self) {
+    fn is_intact(&self) {
         let recovered = self.start().expect("it opens");
         assert_eq!(recovered.report.corruption, []);
         assert_eq!(recovered.replicas[&owner(1)].entries.len() as u64, ENTRIES);
@@ -189,7 +189,7 @@ fn a_log_without_its_files_is_not_a_new_one() {
     for (bytes, path) in kept {
         assert!(disk.write_file(path, &bytes.expect("it was read")));
     }
-    ground.is_whole();
+    ground.is_intact();
 }
 
 #[test]
@@ -247,11 +247,11 @@ fn a_corrupt_mark_is_made_anew_and_a_foreign_one_refused() {
         let disk = ground.sim.disk(ground.node);
         let whole = disk.read_file(REACHED).expect("it is there");
         assert!(disk.flip_bits(REACHED, 40, 1) && disk.truncate_file(REACHED, length));
-        ground.is_whole();
+        ground.is_intact();
         assert_ne!(disk.read_file(REACHED), None);
         // It guards again.
         assert!(disk.write_file(REACHED, &whole));
-        ground.is_whole();
+        ground.is_intact();
     }
     let ground = Ground::new(End::Killed);
     let disk = ground.sim.disk(ground.node);

@@ -46,7 +46,7 @@ async fn warn_if_incomplete(dir: &rt::Dir, name: &str) -> std::io::Result<()> {
     let base = Offset(name.trim_end_matches(".log").parse().map_err(std::io::Error::other)?);
     let report = inspect_segment(dir, None, base, None, |_| {}).await?;
     if report.map.as_ref().is_ok_and(|map| map.closed.is_some()) {
-        if !report.is_whole() {
+        if !report.is_intact() {
             note("warning: this segment is damaged, and so is its copy; `chronik-server inspect segments` says where");
         }
         return Ok(());

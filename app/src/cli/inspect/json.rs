@@ -205,7 +205,7 @@ fn segment(report: &SegmentReport) -> Value {
         "sealed_bytes": report.sealed.map(|position| position.0),
         "index_entries": report.index_entries,
         "closed": is_closed,
-        "whole": (is_judged && is_closed.is_some()).then(|| report.is_whole()),
+        "whole": (is_judged && is_closed.is_some()).then(|| report.is_intact()),
         "damage": corruption.into_iter().flatten().collect::<Value>(),
     })
 }

@@ -136,11 +136,11 @@ fn describe_segment(report: &SegmentReport) -> String {
         report.batches, report.next_offset, report.end, report.file_bytes, report.index_entries
     );
     let closed = match &report.map {
-        Ok(map) if map.closed.is_some() => match report.is_whole() {
+        Ok(map) if map.closed.is_some() => match report.is_intact() {
             true => "closed and whole".to_owned(),
             false => "closed, and NOT whole".to_owned(),
         },
-        Ok(_) => match (report.sealed, report.is_whole()) {
+        Ok(_) => match (report.sealed, report.is_intact()) {
             (None, _) => "being written; no checkpoint names it yet".to_owned(),
             (Some(sealed), true) => format!("being written, and whole up to {sealed}"),
             (Some(sealed), false) => format!("being written, and NOT whole up to {sealed}"),

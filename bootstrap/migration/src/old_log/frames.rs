@@ -165,9 +165,9 @@ impl Frames {
         {
             crc = crc32c::crc32c_append(crc, part);
         }
-        let is_whole =
+        let is_valid =
             |it: &Record| (1..=9).contains(&it.kind) && crc32c::crc32c(&it.body) == it.crc;
-        let is_intact = crc == stated_crc && records.iter().all(is_whole);
+        let is_intact = crc == stated_crc && records.iter().all(is_valid);
         Ok(is_intact.then_some(Frame { number, oldest_file, is_stop: flags & 1 != 0, records }))
     }
 

@@ -105,7 +105,7 @@ impl OldReplica {
     }
 
     /// Whether its entries follow its checkpoint without a gap, and reach its commit index.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_intact(&self) -> bool {
         let Some(checkpoint) = &self.checkpoint else { return self.is_removed };
         let last = Index(checkpoint.index.0 + self.entries.len() as u64);
         self.entries.keys().next_back().is_none_or(|found| *found == last)

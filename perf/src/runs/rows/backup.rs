@@ -179,7 +179,7 @@ fn kill(
     let started_ms = now_ms();
     cluster.begin_again(node)?;
     for topic in load.topic_names() {
-        cluster.wait_until_whole(&topic, load.partitions)?;
+        cluster.wait_until_healthy(&topic, load.partitions)?;
     }
     wait_for_restore_point(other)?;
     Ok([killed_ms, started_ms, now_ms()])
@@ -298,7 +298,7 @@ fn restore_from(turn: &mut Turn<'_>, access: &Access) -> Result<(i64, f64, Durat
     const PARTITIONS: usize = 1_000;
     let stored = |cluster: &Cluster| -> Result<i64, PerfError> {
         let mut sum = 0;
-        for (leader, led) in cluster.wait_until_whole(TOPIC, PARTITIONS)?.by_address() {
+        for (leader, led) in cluster.wait_until_healthy(TOPIC, PARTITIONS)?.by_address() {
             let led: Vec<i32> = led.into_iter().map(|index| index as i32).collect();
             let ends = topics::offsets_of(&mut Connection::open(leader)?, TOPIC, &led, End::Latest);
             sum += ends?.iter().sum::<i64>();
@@ -326,7 +326,7 @@ fn restore_from(turn: &mut Turn<'_>, access: &Access) -> Result<(i64, f64, Durat
     if restored != records {
         return Err(new.fault(&format!("it has {restored} of {records} records")));
     }
-    let leaders = new.wait_until_whole(TOPIC, PARTITIONS)?;
+    let leaders = new.wait_until_healthy(TOPIC, PARTITIONS)?;
     produce_until_acknowledged(leaders.address(0).expect("it is whole"), TOPIC, begin + LIMIT)?;
     Ok((records, begin.elapsed().as_secs_f64(), new.usage()?.cpu))
 }

@@ -116,7 +116,7 @@ pub(crate) fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let begin = Instant::now();
     topics::create(&cluster.address(), &["thousand".to_owned()], 1_000, REPLICAS, &[])?;
     let create_s = begin.elapsed().as_secs_f64();
-    cluster.wait_until_whole("thousand", 1_000)?;
+    cluster.wait_until_healthy("thousand", 1_000)?;
     cluster.rest(REST_AFTER_LOAD)?;
     let watched = Duration::from_secs_f64((20.0 * turn.scale).max(1.0));
     Ok(Figures::from([
@@ -139,7 +139,7 @@ pub(crate) fn failover(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     thread::sleep(Duration::from_secs(2));
     let mut spans = Vec::new();
     for _ in 0..kills {
-        let leaders = cluster.wait_until_whole(TOPIC, PARTITIONS)?;
+        let leaders = cluster.wait_until_healthy(TOPIC, PARTITIONS)?;
         stream.wait_for_all()?;
         thread::sleep(Duration::from_millis(200));
         let node = leaders.busiest().expect("a whole cluster has brokers");
@@ -149,7 +149,7 @@ pub(crate) fn failover(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
         spans.push((killed_ns, stream.now_ns()));
         cluster.begin_again(node)?;
     }
-    cluster.wait_until_whole(TOPIC, PARTITIONS)?;
+    cluster.wait_until_healthy(TOPIC, PARTITIONS)?;
     stream.wait_for_all()?;
     let end_ns = stream.now_ns();
     let acknowledged = stream.finish()?;

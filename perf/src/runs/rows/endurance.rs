@@ -51,7 +51,7 @@ pub(crate) fn full_load(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let configs = [("segment.bytes", "134217728"), ("retention.bytes", "268435456")];
     let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
     topics::create(&cluster.address(), &["load".to_owned()], PARTITIONS, 3, &configs)?;
-    cluster.wait_until_whole("load", PARTITIONS)?;
+    cluster.wait_until_healthy("load", PARTITIONS)?;
     let elections = || -> Result<f64, PerfError> {
         let won = |node: &String| metrics::sum(node, "chronik_raft_elections_won_total");
         cluster.addresses().iter().map(won).sum()
@@ -80,7 +80,7 @@ pub(crate) fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> 
     let begin = Instant::now();
     cluster.begin_again(3)?;
     figures.extend(sample(turn, &cluster, "during")?);
-    cluster.wait_until_whole("load", PARTITIONS)?;
+    cluster.wait_until_healthy("load", PARTITIONS)?;
     figures.insert("caught_up_s".to_owned(), begin.elapsed().as_secs_f64());
     Ok(figures)
 }
@@ -92,7 +92,7 @@ pub(crate) fn returning_to_many(turn: &mut Turn<'_>) -> Result<Figures, PerfErro
     let partitions = turn.scaled(10_000) as usize;
     for (topic, count) in [("numbers", PARTITIONS), ("many", partitions)] {
         topics::create(&cluster.address(), &[topic.to_owned()], count, 3, &[])?;
-        cluster.wait_until_whole(topic, count)?;
+        cluster.wait_until_healthy(topic, count)?;
     }
     cluster.end(3, Signal::KILL)?;
     // The load generator must find the new leaders.
@@ -108,7 +108,7 @@ pub(crate) fn returning_to_many(turn: &mut Turn<'_>) -> Result<Figures, PerfErro
     let stream = Stream::start(cluster.addresses(), "numbers", PARTITIONS, 2_000.0)?;
     let begin_ns = stream.now_ns();
     cluster.begin_again(3)?;
-    cluster.wait_until_whole("many", partitions)?;
+    cluster.wait_until_healthy("many", partitions)?;
     let end_ns = stream.now_ns();
     stream.wait_for_backlog()?;
     Ok(Figures::from([

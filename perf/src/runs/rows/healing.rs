@@ -57,12 +57,12 @@ pub(crate) fn refill_empty(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut cluster = Cluster::settled(turn, &[])?;
     let partitions = turn.scaled(2_000) as usize;
     topics::create(&cluster.address(), &["empty".to_owned()], partitions, 3, &[])?;
-    cluster.wait_until_whole("empty", partitions)?;
+    cluster.wait_until_healthy("empty", partitions)?;
     cluster.end(3, Signal::KILL)?;
     cluster.node(3).lose_disk()?;
     let begin = Instant::now();
     cluster.begin_again(3)?;
-    cluster.wait_until_whole("empty", partitions)?;
+    cluster.wait_until_healthy("empty", partitions)?;
     while is_copying(&cluster, begin)? {
         thread::sleep(Duration::from_millis(200));
     }

@@ -81,7 +81,7 @@ pub(crate) const ONE_NODE: Row = Row {
 fn on_cluster(turn: &mut Turn<'_>, shape: Shape, paced_mb_s: f64) -> Result<Figures, PerfError> {
     let cluster = turn.cluster()?;
     topics::create(&cluster.address(), &[TOPIC.to_owned()], shape.partitions, NODES as i16, &[])?;
-    let leaders = cluster.wait_until_whole(TOPIC, shape.partitions)?;
+    let leaders = cluster.wait_until_healthy(TOPIC, shape.partitions)?;
     drive(turn, &*cluster, &leaders, shape, paced_mb_s)
 }
 

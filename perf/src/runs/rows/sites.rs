@@ -210,8 +210,9 @@ fn wait_until_in_sync(
         if received_bytes < BEGUN_BYTES {
             copying_ns = stream.now_ns();
         }
-        let is_whole = |topic: &String| sites.shown_by(FRA, topic).is_ok_and(|it| it.are_whole());
-        if received_bytes >= missed_bytes && topics.iter().all(is_whole) {
+        let is_healthy =
+            |topic: &String| sites.shown_by(FRA, topic).is_ok_and(|it| it.are_healthy());
+        if received_bytes >= missed_bytes && topics.iter().all(is_healthy) {
             return Ok(copying_ns);
         }
         thread::sleep(ASK_AGAIN);

@@ -154,7 +154,7 @@ impl Check<'_> {
 
     fn all_is_in_its_place(&mut self) -> Result<(), PerfError> {
         for topic in [NUMBERS, STORED, IN_LON] {
-            self.sites.cluster.wait_until_whole(topic, PARTITIONS)?;
+            self.sites.cluster.wait_until_healthy(topic, PARTITIONS)?;
         }
         self.wait_for_racks([true; 3])?;
         self.passed("all replicas are in sync, and the status says that any site may be lost");
@@ -209,7 +209,7 @@ impl Check<'_> {
         })
     }
 
-    /// The status as ams gives it. The command's exit code says whether the cluster is whole.
+    /// The status as ams gives it. The command's exit code says whether the cluster is healthy.
     fn status(&self) -> Result<Value, PerfError> {
         let mut command = Command::new(&self.turn.tools.server);
         command.args(["cluster", "status", "--output", "json", "-b", &self.sites.address(AMS)]);

@@ -105,7 +105,7 @@ impl Sites {
     /// Waits until all replicas of a topic are in sync, and those in fra lead. Kafka is asked for
     /// that, because by itself it looks at its leaders only every five minutes.
     pub(crate) fn wait_until_fra_leads(&self, topic: &str) -> Result<(), PerfError> {
-        self.cluster.wait_until_whole(topic, PARTITIONS)?;
+        self.cluster.wait_until_healthy(topic, PARTITIONS)?;
         self.wait_until(&format!("fra leads {topic}"), || {
             let leads = self.shown_by(FRA, topic)?.are_led_by(FRA);
             if !leads && self.subject.is_kafka() {

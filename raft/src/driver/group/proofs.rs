@@ -27,7 +27,7 @@ impl Group {
             _ => return None,
         }
         if !self.is_sole_voter() {
-            // Others have elected this leader, so it is whole.
+            // Others have elected this leader, so it is intact.
             return None;
         }
         if !message.reject {

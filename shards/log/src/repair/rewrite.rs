@@ -1,4 +1,4 @@
-//! Makes a segment whole again, as a closed one: what can be read of it, and placeholders for the rest.
+//! Makes a segment intact again, as a closed one: what can be read of it, and placeholders for the rest.
 //!
 //! The new file is complete and durable before it takes the name of the old one, which has a second
 //! name in another directory by then. So a crash at any moment leaves a segment with every batch that
@@ -79,7 +79,7 @@ impl FoundSegment {
     }
 
     /// Every batch is there, from the first byte on.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         matches!(&self.stretches[..], [all] if all.offsets == self.offsets && all.bytes.start == 0)
     }
 
@@ -101,12 +101,12 @@ impl FoundSegment {
             kept::restore(context, (identity, base), &file, &self.salvaged).await?;
             dir.sync().await?;
         }
-        if let Some(aside) = aside.filter(|_| !self.is_whole()) {
+        if let Some(aside) = aside.filter(|_| !self.is_intact()) {
             existing(dir.rename_into(&holes_name(base), aside, &holes_name(base)).await)?;
             aside.sync().await?;
         }
         context.files.remove_holes(identity, base).await?;
-        if self.is_whole() {
+        if self.is_intact() {
             let stretch = &self.stretches[0];
             contents.add(stretch, 0);
             let file = dir.open_file(&file_name(base, FileKind::Segment), WRITABLE).await?;

@@ -36,7 +36,7 @@ fn every_batch_is_reported_with_its_raft_index() {
                 assert_eq!(Some((batch.head.base_offset, batch.index)), expected.next());
             });
             let report = report.await.unwrap();
-            assert!(report.is_whole(), "{report:?}");
+            assert!(report.is_intact(), "{report:?}");
         }
     });
 }
@@ -58,7 +58,7 @@ fn corruption_is_reported_and_the_rest_is_shown() {
         dir.replace(name, &bytes).await.unwrap();
         let report = inspect_segment(&dir, None, Offset(0), None, |_| ()).await.unwrap();
         assert_eq!((report.corrupt, report.batches, report.stop), (1, 25, None));
-        assert!(!report.is_whole());
+        assert!(!report.is_intact());
         bytes.truncate(1_561 * 3 + 200);
         dir.replace(name, &bytes).await.unwrap();
         let report = inspect_segment(&dir, None, Offset(0), None, |_| ()).await.unwrap();

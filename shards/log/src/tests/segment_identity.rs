@@ -96,7 +96,7 @@ impl Twins {
 }
 
 /// Everything of the partition is served.
-async fn is_whole(bench: &Bench, number: i32) {
+async fn is_intact(bench: &Bench, number: i32) {
     let partition = bench.open(number, small_segments()).await;
     partition.check_from(Offset(0), 4_000).await.expect("as it was written");
 }
@@ -134,7 +134,7 @@ fn a_closed_segment_of_another_partition_is_refused_until_it_is_put_back() {
         twins.exchange(numbers, CLOSED, "log");
         twins.live(move |bench| async move {
             for number in numbers {
-                is_whole(&bench, number).await;
+                is_intact(&bench, number).await;
             }
         });
     }
@@ -147,7 +147,7 @@ fn a_closed_segment_that_was_overwritten_with_another_is_refused() {
     assert!(twins.sim.disk(twins.node).write_file(twins.path(0, CLOSED, "log"), &other));
     twins.live(|bench| async move {
         is_refused(&bench, 0, is_foreign).await;
-        is_whole(&bench, 1).await;
+        is_intact(&bench, 1).await;
     });
 }
 
@@ -180,8 +180,8 @@ fn without_its_map_a_segment_is_read_all_the_same() {
     assert!(disk.remove_file(twins.path(0, CLOSED, "map")));
     assert!(disk.flip_bits(twins.path(1, CLOSED, "map"), 9, 1));
     twins.live(|bench| async move {
-        is_whole(&bench, 0).await;
-        is_whole(&bench, 1).await;
+        is_intact(&bench, 0).await;
+        is_intact(&bench, 1).await;
     });
 }
 
@@ -222,12 +222,12 @@ fn an_active_segment_of_another_partition_is_refused_until_it_is_put_back() {
             assert_eq!(base_offset, Offset(ACTIVE));
             assert!(what.contains("not the segment that was written here"), "{what}");
         }
-        is_whole(&bench, 2).await;
+        is_intact(&bench, 2).await;
     });
     twins.exchange([0, 1], ACTIVE, "log");
     twins.live(|bench| async move {
-        is_whole(&bench, 0).await;
-        is_whole(&bench, 1).await;
+        is_intact(&bench, 0).await;
+        is_intact(&bench, 1).await;
     });
 }
 
@@ -294,7 +294,7 @@ fn the_offline_reader_names_a_segment_of_another_partition() {
         let report =
             inspect_segment(&dir, own.as_ref(), Offset(CLOSED), None, |_| ()).await.unwrap();
         assert!(report.foreign.is_some() && report.corrupt == 0, "{report:?}");
-        assert!(!report.is_whole());
+        assert!(!report.is_intact());
         let report = inspect_segment(&dir, Some(&identity(1)), Offset(CLOSED), None, |_| ()).await;
         assert_eq!(report.unwrap().map, Err("it belongs to another partition".to_owned()));
     });

@@ -64,12 +64,12 @@ impl Bucket {
         // Otherwise its voters may be others than its replicas.
         let is_settled = partition.moving.is_none() && image.ruler(partition.group).is_none();
         // The backup gives up records whose pack is lost, and only a leader uploads them again.
-        let is_whole = |key| {
+        let is_intact = |key| {
             let last =
                 restore_points.iter().max_by_key(|it| it.number()).and_then(|it| it.partition(key));
             last.zip(catalog.partition(key))
                 .is_some_and(|(then, now)| then.end == now.end && now.corrupt.is_none())
         };
-        lacks_majority && is_settled && key.is_none_or(is_whole)
+        lacks_majority && is_settled && key.is_none_or(is_intact)
     }
 }

@@ -62,12 +62,12 @@ async fn step(broker: &Broker, bucket: &Bucket, partition: &PartitionRef) -> Res
         true => (*to, Vec::new()),
         false => read_back(bucket, &state, from..*to).await?,
     };
-    let is_whole = faults.is_empty();
+    let is_intact = faults.is_empty();
     faults.into_iter().for_each(|fault| bucket.note_fault(broker, group, fault));
     // The settings or the ownership may have changed meanwhile.
     let wanted = local_log_start(broker, bucket, partition).await;
     advance(wanted.map(|it| it.map(|it| it.min(Offset(verified))).filter(|it| it.0 > from)));
-    if verified >= *to || !is_whole {
+    if verified >= *to || !is_intact {
         return Ok(false);
     }
     let committed = partition.borrow_mut().wait_for_appended();

@@ -70,12 +70,12 @@ async fn refill(
     may_replace: bool,
 ) -> Result<bool, SubmitError> {
     let (own, survey) = (broker.node_id(), &copies.latest);
-    let report = survey.report(group, own).filter(|report| report.condition != Condition::Whole);
+    let report = survey.report(group, own).filter(|report| report.condition != Condition::Intact);
     let Some((found, report)) = image.partition_by_group(group).zip(report) else {
         return Ok(false);
     };
-    let is_whole = |report: &Report| report.condition == Condition::Whole;
-    let is_source = async |node| match survey.report(group, node).filter(|it| is_whole(it)) {
+    let is_intact = |report: &Report| report.condition == Condition::Intact;
+    let is_source = async |node| match survey.report(group, node).filter(|it| is_intact(it)) {
         Some(report) => source::is_verified(broker, group, (node, report.replica)).await,
         None => false,
     };

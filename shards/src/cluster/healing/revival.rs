@@ -67,7 +67,7 @@ impl Stalled {
         });
         // A majority has every acknowledged record. During a move it is not known who has voted.
         let is_missing_majority = 2 * (replicas.len() - running.count()) > replicas.len();
-        let is_corrupt = best.is_some_and(|(_, report)| report.condition != Condition::Whole);
+        let is_corrupt = best.is_some_and(|(_, report)| report.condition != Condition::Intact);
         Some(Stalled {
             topic: found.topic.name.clone(),
             number: found.number,
@@ -98,7 +98,7 @@ impl Stalled {
         let name = format!("partition {} of topic {}", self.number, self.topic);
         match self.keep.zip(self.kept()) {
             None => format!("{name} begins empty, and all its records are lost"),
-            Some((node, report)) if report.condition != Condition::Whole => format!(
+            Some((node, report)) if report.condition != Condition::Intact => format!(
                 "{name} continues from the damaged replica on node {node}, which needs `chronik-server repair`; its \
                  unreadable records are lost, and those from offset {} on may be",
                 report.high_watermark

@@ -51,7 +51,7 @@ impl Copies {
 
     /// The holders that know of no corruption.
     pub(crate) fn intact(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
-        self.holders(group).filter(|(_, it)| it.condition == Condition::Whole)
+        self.holders(group).filter(|(_, it)| it.condition == Condition::Intact)
     }
 
     pub(crate) fn is_majority(&self, group: GroupId, count: usize) -> bool {
@@ -124,12 +124,12 @@ fn removal_proof(
     condition: impl Fn(&Replica) -> Option<Condition>,
 ) -> Proof {
     // An operator shrinks such a partition in order to repair it. The removed replicas are set aside.
-    let is_corrupt = |it: &Replica| condition(it).is_some_and(|it| it != Condition::Whole);
+    let is_corrupt = |it: &Replica| condition(it).is_some_and(|it| it != Condition::Intact);
     if partition.replicas.iter().all(is_corrupt) {
         return Proof::Given;
     }
     let wanted = partition.wanted();
-    let intact = || wanted.iter().filter(|it| condition(it) == Some(Condition::Whole));
+    let intact = || wanted.iter().filter(|it| condition(it) == Some(Condition::Intact));
     if 2 * intact().count() <= wanted.len() {
         return Proof::Missing;
     }

@@ -1,5 +1,5 @@
 //! The replica from which a corrupt one is to be filled reads all its records first. Until somebody has read them,
-//! a replica only seems whole, and the corrupt one may have the last good copy.
+//! a replica only seems intact, and the corrupt one may have the last good copy.
 
 use std::time::Duration;
 
@@ -49,10 +49,10 @@ pub(crate) fn respond(broker: &Broker, Owner { group, replica }: Owner) -> Optio
         partition.borrow_mut().verification = Verification::Running;
         let (shard, broker) = (broker.shard(), broker.clone());
         let verifying = async move {
-            let is_whole = scrub(&broker, &partition, u64::MAX).await;
+            let is_intact = scrub(&broker, &partition, u64::MAX).await;
             let end = broker.shard().now();
             let until = end + end.saturating_since(now) + VALID_FOR;
-            let passed = is_whole.then_some(Verification::Passed(until));
+            let passed = is_intact.then_some(Verification::Passed(until));
             partition.borrow_mut().verification = passed.unwrap_or_default();
         };
         shard.spawn(verifying).detach();

@@ -20,7 +20,7 @@ const TROUBLE_MAX_CHARS: usize = 300;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Condition {
     #[default]
-    Whole = 0,
+    Intact = 0,
     /// It runs, but some of its records cannot be read.
     Unreadable = 1,
     Offline = 2,
@@ -36,7 +36,7 @@ pub(crate) struct Report {
     pub last_entry: (Term, Index),
     pub high_watermark: i64,
     pub bytes: u64,
-    /// Why it is not whole, or takes no entries.
+    /// Why it is corrupt, or takes no entries.
     pub trouble: String,
     /// 0 unless it leads.
     pub voters: usize,
@@ -159,7 +159,7 @@ fn report(
     };
     Some(Report {
         replica: status.replica,
-        condition: partition.unreadable().map_or(Condition::Whole, |_| Condition::Unreadable),
+        condition: partition.unreadable().map_or(Condition::Intact, |_| Condition::Unreadable),
         term: status.term,
         last_entry: (last_term, status.last_index),
         high_watermark: partition.high_watermark(),
@@ -187,7 +187,7 @@ impl Wire for Report {
         Ok(Report {
             replica: reader.read()?,
             condition: match reader.read::<u8>()? {
-                0 => Condition::Whole,
+                0 => Condition::Intact,
                 1 => Condition::Unreadable,
                 _ => Condition::Offline,
             },

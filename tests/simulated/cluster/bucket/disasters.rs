@@ -11,7 +11,7 @@ use std::time::Duration;
 use rt::sim::{assert_revealed, BucketFaults};
 use rt::Mutation;
 
-use super::{consistent_restore_points, newest, require_whole, Plan, Site, PAUSE};
+use super::{consistent_restore_points, newest, require_intact, Plan, Site, PAUSE};
 use crate::cluster::client::ClusterClient;
 use crate::cluster::exactly_once::{audit, create_topics};
 use crate::cluster::ground::LIMIT;
@@ -89,7 +89,7 @@ fn lose_everything(seed: u64) -> Result<usize, String> {
         old.stage.restart_stopped();
         old.await_backup()?;
     }
-    require_whole(&old.bucket)?;
+    require_intact(&old.bucket)?;
     let any = old.any_consistent_restore_point().max(first);
     old.restored(any)?.judge(any, &work)?;
     let last = *consistent_restore_points(&old.bucket).last().expect("there is one");
@@ -104,7 +104,7 @@ fn lose_everything(seed: u64) -> Result<usize, String> {
     new.await_restore();
     new.judge(last, &work)?;
     let third = new.restored_whole()?;
-    require_whole(&new.bucket)?;
+    require_intact(&new.bucket)?;
     third.judge(last, &work)
 }
 
@@ -304,7 +304,7 @@ fn a_restored_topic_can_be_excluded_and_included_again() {
     site.wait(15);
     let has_private = |bytes: &[u8]| bytes.windows(7).any(|it| it == b"private");
     assert!(!site.bucket.objects().values().any(|bytes| has_private(bytes)));
-    super::require_whole(&site.bucket).unwrap();
+    super::require_intact(&site.bucket).unwrap();
     let without = site.restored_whole().unwrap();
     assert_eq!((offsets(&without), without.write_one()), (vec![0, 1], 5));
     enable(&site, "true");

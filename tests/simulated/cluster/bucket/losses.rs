@@ -5,7 +5,7 @@ use net::builder::BatchBuilder;
 use rt::sim::{BucketFaults, CrashKind, DiskFaults};
 
 use super::tiered_storage::{with_topics, PLAIN, TIERED};
-use super::{consistent_restore_points, newest, require_whole, restore_points, Plan, Site};
+use super::{consistent_restore_points, newest, require_intact, restore_points, Plan, Site};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -282,7 +282,7 @@ fn a_repair_counts_only_with_its_restore_point() {
     site.wait(40);
     let last = newest(&site.bucket);
     site.restored(last).unwrap().compare(TIERED).unwrap();
-    assert!(require_whole(&site.bucket).is_ok());
+    assert!(require_intact(&site.bucket).is_ok());
 }
 
 #[test]

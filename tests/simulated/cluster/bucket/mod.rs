@@ -282,7 +282,7 @@ fn corruption(bucket: &Bucket) -> Vec<Corruption> {
     check.finish(&sim, LIMIT)
 }
 
-fn require_whole(bucket: &Bucket) -> Result<(), String> {
+fn require_intact(bucket: &Bucket) -> Result<(), String> {
     corruption(bucket).first().map_or(Ok(()), |corruption| Err(format!("DAMAGED: {corruption:?}")))
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rt::sim::{Bucket, BucketFaults, CrashKind};
 
 use super::tiered_storage::{with_topics, TIERED};
-use super::{newest, require_whole, restore_points, Plan, Site};
+use super::{newest, require_intact, restore_points, Plan, Site};
 
 impl Site {
     pub(super) fn write_one(&self) -> i64 {
@@ -51,7 +51,7 @@ fn an_old_cluster_that_goes_on_changes_nothing_after_a_take_over() {
     let after = new.bucket.objects();
     assert!(before.iter().all(|(key, bytes)| after.get(key) == Some(bytes)));
     new.await_backup().unwrap();
-    require_whole(&new.bucket).unwrap();
+    require_intact(&new.bucket).unwrap();
     assert_eq!(new.restored_whole().unwrap().write_one(), 2);
 }
 

@@ -6,7 +6,7 @@ use backup::format::HEADER_BYTES;
 use rt::sim::{assert_revealed, BucketFaults};
 use rt::Mutation;
 
-use super::{corruption, require_whole, Plan, Site};
+use super::{corruption, require_intact, Plan, Site};
 use crate::cluster::client::{fetch_request, ClusterClient};
 use crate::cluster::history::Shared;
 use crate::cluster::transactional::{Producer, Record};
@@ -115,10 +115,10 @@ fn tier_under_faults(seed: u64) -> Result<usize, String> {
     site.wait(5);
     let records = site.compare(TIERED)?;
     let new = site.restored_whole()?;
-    require_whole(&site.bucket)?;
+    require_intact(&site.bucket)?;
     // The restored cluster collects the history of the old one.
     new.wait(3 * SHORT_HISTORY.as_secs());
-    require_whole(&new.bucket)?;
+    require_intact(&new.bucket)?;
     (new.compare(TIERED)? == records).then_some(records.len()).ok_or("LOST: other offsets".into())
 }
 
@@ -207,7 +207,7 @@ fn undelete(seed: u64, mutation: Option<Mutation>) -> Result<Site, String> {
     site.order(&format!("point={restore_point}&topic={TIERED}&as=again"))?;
     site.await_restore();
     site.wait(2 * history.as_secs());
-    require_whole(&site.bucket)?;
+    require_intact(&site.bucket)?;
     site.compare("again").map(|_| site)
 }
 

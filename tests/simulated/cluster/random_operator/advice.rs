@@ -1,4 +1,4 @@
-//! How the operator follows the advice of the nodes, until the cluster is whole again.
+//! How the operator follows the advice of the nodes, until the cluster is healthy again.
 
 use super::commands::{Placed, View};
 use super::kinds::Kind;
@@ -8,7 +8,7 @@ use crate::cluster::clients::TOPIC;
 
 /// How often the operator looks at a cluster without faults, a second apart, before it gives up.
 const LOOKS_MAX: usize = 150;
-/// In so many looks in a row the cluster must be whole.
+/// In so many looks in a row the cluster must be healthy.
 const CALM_LOOKS: usize = 4;
 
 impl Operator {
@@ -113,9 +113,9 @@ impl Operator {
             }
             let Some(view) = self.view() else { continue };
             self.note_recovery(&view);
-            let is_whole =
+            let is_healthy =
                 |it: &Placed| it.target.is_none() && it.in_sync.len() == it.replicas.len();
-            let is_calm = view.partitions.iter().all(is_whole)
+            let is_calm = view.partitions.iter().all(is_healthy)
                 && status.contains(&format!(r#""reachable":{}"#, self.nodes().len()))
                 && !status.contains("blocked_by")
                 && !status.contains(r#""stands_by":true"#)

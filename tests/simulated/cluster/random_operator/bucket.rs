@@ -131,7 +131,7 @@ pub(super) fn newest_restore_point(bucket: &Bucket) -> Summary {
         .unwrap_or_default()
 }
 
-/// Why a restore point cannot be restored whole.
+/// Why a restore point cannot be restored intact.
 fn corruption(bucket: &Bucket, restore_point: u64) -> Option<String> {
     let (sim, found) = (Simulation::new(0, SimOptions::default()), Rc::new(RefCell::new(None)));
     let (told, bucket) = (found.clone(), copy_of(bucket));
@@ -249,7 +249,7 @@ impl Operator {
         if self.kinds.contains(&super::Kind::StoreTrouble) {
             self.build_backlog(&bucket)?;
         }
-        self.await_whole_backup(&bucket)?;
+        self.await_intact_backup(&bucket)?;
         bucket.set_faults(BucketFaults::default());
         compare(&self.stage.cluster, &self.tiered)?;
         self.check_restore(&bucket)
@@ -289,7 +289,7 @@ impl Operator {
         Ok(())
     }
 
-    fn await_whole_backup(&mut self, bucket: &Bucket) -> Result<(), String> {
+    fn await_intact_backup(&mut self, bucket: &Bucket) -> Result<(), String> {
         let (mut first, mut status, mut lack) =
             (newest_restore_point(bucket).number + 2, String::new(), None);
         let (mut seconds, mut backlog_bytes) = (0, 0);
@@ -337,7 +337,7 @@ impl Operator {
                     client.shard.sleep(INTERVAL).await;
                 }
             });
-            self.await_whole_backup(bucket)?;
+            self.await_intact_backup(bucket)?;
         }
         let copy = copy_of(bucket);
         let objects = copy.objects();

@@ -101,7 +101,7 @@ struct Ground {
     /// Where the frames of each file end.
     ends: BTreeMap<String, u64>,
     live: BTreeMap<Owner, Live>,
-    whole: BTreeMap<Owner, RecoveredReplica>,
+    intact: BTreeMap<Owner, RecoveredReplica>,
 }
 
 impl Ground {
@@ -124,9 +124,9 @@ impl Ground {
             .collect();
         let image = disk.after(CrashKind::Kill, 0);
         let (live, ends) = read(&files);
-        let whole = start(&image, |_| {}).replicas;
-        assert!(whole.values().all(|replica| replica.corrupt.is_none()));
-        Ground { image, files, ends, live, whole }
+        let intact = start(&image, |_| {}).replicas;
+        assert!(intact.values().all(|replica| replica.corrupt.is_none()));
+        Ground { image, files, ends, live, intact }
     }
 
     /// Owners that have something live there.
@@ -142,17 +142,17 @@ impl Ground {
         let corrupt = told.replicas.iter().filter(|(_, replica)| replica.corrupt.is_some());
         let mut corrupt: BTreeSet<Owner> = corrupt.map(|(owner, _)| *owner).collect();
         // Of whom nothing at all is left, the log knows only that there was somebody.
-        let gone = self.whole.keys().filter(|owner| !told.replicas.contains_key(owner));
+        let gone = self.intact.keys().filter(|owner| !told.replicas.contains_key(owner));
         corrupt.extend(gone.filter(|_| told.report.lost.is_some()));
         let live = |owner: &Owner| self.live.get(owner).map(|live| (&live.marks, &live.entries));
         let first = corrupt.symmetric_difference(hit).next();
         let why = first.map(|owner| told.replicas.get(owner).and_then(|replica| replica.corrupt));
         assert_eq!(corrupt, *hit, "{what}: {why:?} {:?}", first.map(live));
-        for (owner, whole) in self.whole.iter().filter(|(owner, _)| !hit.contains(owner)) {
+        for (owner, intact) in self.intact.iter().filter(|(owner, _)| !hit.contains(owner)) {
             let replica = &told.replicas[owner];
             // Vote and membership may be known from the checkpoint only.
             let same = (&replica.checkpoint, &replica.entries, replica.tombstone)
-                == (&whole.checkpoint, &whole.entries, whole.tombstone);
+                == (&intact.checkpoint, &intact.entries, intact.tombstone);
             assert!(same, "{what}: {owner} has changed");
         }
     }

@@ -41,9 +41,9 @@ fn verdict(rack: &Rack) -> String {
 }
 
 fn remedy(http: &ClusterStatus, racks: &[Verbatim<Rack>]) -> String {
-    let is_whole = http.reachable == http.size && http.partitions.under_replicated == 0;
+    let is_healthy = http.reachable == http.size && http.partitions.under_replicated == 0;
     let topics = BTreeSet::from_iter(racks.iter().flat_map(|rack| &rack.topics_at_risk));
-    if !is_whole {
+    if !is_healthy {
         return "nodes that are down and replicas that are not in sync do not count\n".to_owned();
     }
     if racks.len() < 3 {
