@@ -55,8 +55,8 @@ fn on_a_shard(flush: Flush, bytes: usize, appends: u64) -> Duration {
 async fn append_each(shard: &Shard, wal: &Wal, body: &[u8], indexes: RangeInclusive<u64>) {
     for index in indexes.map(Index) {
         // On a slow disk the next file may still be on its way.
-        while !wal.has_data_room(body.len() as u64 + HEADERS_BYTES) {
-            rt::either(wal.gains_room(), shard.sleep(Duration::from_millis(1))).await;
+        while !wal.has_data_space(body.len() as u64 + HEADERS_BYTES) {
+            rt::either(wal.wait_for_space(), shard.sleep(Duration::from_millis(1))).await;
         }
         let record =
             RecordRef::Append { owner: OWNER, index, term: TERM, body: &[body], tail: None };

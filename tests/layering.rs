@@ -320,7 +320,7 @@ fn dependencies_go_one_way() {
 }
 
 /// The directories of `shards/src`, lowest first. Each imports from those before it and from itself.
-const ROOMS: &[&str] = &[
+const LAYERS: &[&str] = &[
     "config",
     "partition",
     "fetch",
@@ -342,12 +342,12 @@ fn the_directories_of_the_broker_import_downwards() {
     let mut problems = Vec::new();
     for (name, source) in sources(|name| name.starts_with("shards/src/") && !is_test_file(name)) {
         let directory = name.split('/').nth(2).unwrap();
-        let Some(place) = ROOMS.iter().position(|room| *room == directory) else {
-            problems.push(format!("{name} is in none of the folders {ROOMS:?}"));
+        let Some(place) = LAYERS.iter().position(|layer| *layer == directory) else {
+            problems.push(format!("{name} is in none of the folders {LAYERS:?}"));
             continue;
         };
         let code = shipped(&source);
-        for above in &ROOMS[place + 1..] {
+        for above in &LAYERS[place + 1..] {
             for line in mentions(&code, &format!("crate::{above}")) {
                 problems.push(format!("{name}:{line}: `{above}` lies above `{directory}`"));
             }

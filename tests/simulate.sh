@@ -26,7 +26,7 @@ table() {
     cat <<END
 broker     chronik-simulated  --test simulated  -- ^simulation::acknowledged
 cluster    chronik-simulated  --test simulated  -- ^cluster::.*${cluster_test#cluster::}
-parts      chronik-wal        --test wal        -- ^power_cut:: ^room::
+parts      chronik-wal        --test wal        -- ^power_cut:: ^space::
 parts      chronik-shards     --test shards     -- ^replicas::
 parts      chronik-log        --lib             -- ^tests::power:: ^tests::cache_model::the_cache
 parts      chronik-simulated  --test simulated  -- ^disk:: --include-ignored

@@ -256,7 +256,7 @@ async fn admit(
         if let Some(reason) = objection(broker, from, &shown) {
             return Some(Body::Waits { reason });
         }
-        if let Some(refusal) = make_room(broker, applicants, from, wish).await {
+        if let Some(refusal) = make_space(broker, applicants, from, wish).await {
             return Some(refusal);
         }
         let command = match wish.stands_by && broker.image().format_level() >= HEALING_LEVEL {
@@ -312,7 +312,7 @@ fn objection(broker: &Broker, from: &Sender, shown: &Shown) -> Option<String> {
 }
 
 /// Gives up the member that has the id of a new node, if that is allowed. Otherwise returns the response.
-async fn make_room(
+async fn make_space(
     broker: &Broker,
     applicants: &Applicants,
     from: &Sender,

@@ -727,10 +727,10 @@ impl Driver {
 
     /// Says hello at places where nodes may be, in turn if there are too many.
     fn greet(&mut self, places: impl IntoIterator<Item = String>, hello: &Bytes) {
-        let room = HELLOS_MAX.saturating_sub(Rc::strong_count(&self.hellos) - 1);
+        let remaining = HELLOS_MAX.saturating_sub(Rc::strong_count(&self.hellos) - 1);
         let (greeted, next): (Vec<_>, Vec<_>) =
             places.into_iter().partition(|place| *place <= self.greeted);
-        for place in next.into_iter().chain(greeted).take(room) {
+        for place in next.into_iter().chain(greeted).take(remaining) {
             self.greeted.clone_from(&place);
             let (asking, held) = (self.asking(place, hello.clone()), self.hellos.clone());
             let asking = async move {

@@ -130,7 +130,7 @@ impl StartError {
             StartError::Wal(error) | StartError::Layout(LayoutError::Wal { error, .. }) => {
                 match error {
                     WalError::Disk(error) | WalError::Poisoned(error) => error.is_no_space(),
-                    other => matches!(other, WalError::NoRoom { .. }),
+                    other => matches!(other, WalError::NoSpace { .. }),
                 }
             }
             _ => false,

@@ -2,7 +2,7 @@
 //!
 //! Owns the loop that reads frames, decodes requests, starts them in order and writes responses in
 //! order. Reading and writing are two futures that the connection's only task polls together: first
-//! reading, then writing, and again as long as writing has made room for more reading. So the two
+//! reading, then writing, and again as long as writing has made space for more reading. So the two
 //! need no wakers for each other; they share the [`Pipeline`]. Holds no borrow across an await.
 //! Connections are closed as in kafka-semantics.md section 1: an invalid request gets no response.
 
@@ -144,7 +144,7 @@ struct Connection {
     bulk: Cell<Option<(Rc<()>, usize)>>,
     /// Whether a request has ever arrived before the response to the previous one was sent.
     pipelines: Cell<bool>,
-    /// Since when all Produce requests have taken long, or were refused for lack of room.
+    /// Since when all Produce requests have taken long, or were refused for lack of space.
     slow_since: Cell<Option<rt::Instant>>,
 }
 
@@ -559,10 +559,10 @@ impl Connection {
     }
 
     /// Charges the memory of a decoded request with many elements, which may be many times the size
-    /// of its frame, and returns it. Waits for room in the budget first if they are very many.
+    /// of its frame, and returns it. Waits for space in the budget first if they are very many.
     async fn afford(&self, charge: &mut Charge, elements: u32, is_produce: bool) -> usize {
         if elements > ELEMENTS_FREE {
-            self.network.memory.room_for(charge, Pace::Prompt, || self.is_idle()).await;
+            self.network.memory.wait_for_space(charge, Pace::Prompt, || self.is_idle()).await;
         } else if !is_produce || elements <= PRODUCE_ELEMENTS_FREE {
             return 0;
         }

@@ -60,7 +60,7 @@ const READ_AHEAD_MAX_BYTES: usize = 2 * 1024 * 1024;
 const LOOK_AHEAD_BYTES: usize = 64;
 /// The next read reuses the buffer if its free space holds this number of frames of the last frame's size.
 const SHARING_FRAMES: usize = 16;
-/// Frames above this wait for room in the shard's memory budget.
+/// Frames above this wait for space in the shard's memory budget.
 pub(crate) const LARGE_FRAME_BYTES: usize = 16 * 1024;
 /// A large frame trickles once it is this far behind a steady pace that completes it in [`PROMPT_FRAME`].
 /// With less, one retransmission would put a fast client behind the slow ones; with more, those would
@@ -69,7 +69,7 @@ const TRICKLES_AFTER: Duration = Duration::from_millis(250);
 const PROMPT_FRAME: Duration = Duration::from_secs(1);
 /// After a wait for memory, a frame has this time to read the bytes that are in its socket.
 const CATCH_UP: Duration = Duration::from_millis(20);
-/// The room that a trickling frame keeps, so that it asks for more only if more bytes have arrived.
+/// The space that a trickling frame keeps, so that it asks for more only if more bytes have arrived.
 const TRICKLE_SPARE_BYTES: usize = 1024;
 /// The buffer that a connection gets at least for a large frame.
 const FIRST_GROWTH_BYTES: usize = 64 * 1024;
@@ -310,7 +310,7 @@ impl FrameReader {
         while self.buffer.len() < want {
             let started = started.get_or_insert_with(|| self.shard.now());
             if self.charge.bytes() <= self.buffer.len() {
-                *started = *started + self.await_room(whole, idleness).await;
+                *started = *started + self.await_space(whole, idleness).await;
                 self.charge.set(self.buffer.len() + self.growth_bytes(whole));
             }
             self.grow(whole);
@@ -320,16 +320,16 @@ impl FrameReader {
     }
 
     /// Waits until the frame may take more memory, and returns how long that took.
-    async fn await_room(&mut self, whole: usize, idleness: &impl Idleness) -> Duration {
+    async fn await_space(&mut self, whole: usize, idleness: &impl Idleness) -> Duration {
         let Network { memory, stats, .. } = &self.network;
         let is_modest = || whole <= self.network.fair_share_bytes() && !memory.is_short();
-        if whole <= LARGE_FRAME_BYTES || memory.has_room(self.pace) || is_modest() {
+        if whole <= LARGE_FRAME_BYTES || memory.has_space(self.pace) || is_modest() {
             return Duration::ZERO;
         }
         let (pace, since) = (self.pace, self.shard.now());
         // No prompt frame may wait for the overdraft while its holder waits for an earlier request.
         let may_overdraw = || pace == Pace::Trickle || idleness.is_idle();
-        memory.room_for(&mut self.charge, pace, may_overdraw).await;
+        memory.wait_for_space(&mut self.charge, pace, may_overdraw).await;
         self.resumed = self.shard.now();
         let waited = self.resumed.saturating_since(since);
         self.memory_wait += waited;
@@ -381,7 +381,7 @@ impl FrameReader {
         if have >= FIRST_GROWTH_BYTES {
             return left;
         }
-        // The socket's buffer had room, so the client could send while the frame waited for memory. That
+        // The socket's buffer had space, so the client could send while the frame waited for memory. That
         // wait therefore counts. Otherwise each queued slow frame would keep the overdraft for 250 ms or more.
         let to_catch_up = CATCH_UP.saturating_sub(now.saturating_since(self.resumed));
         left.saturating_sub(self.memory_wait).max(to_catch_up.min(left))
@@ -418,7 +418,7 @@ impl FrameReader {
         whole.saturating_sub(have).clamp(1, expected.max(have).max(FIRST_GROWTH_BYTES))
     }
 
-    /// Gives the buffer the room that is charged for this frame.
+    /// Gives the buffer the space that is charged for this frame.
     fn grow(&mut self, whole: usize) {
         let have = self.buffer.len();
         let wanted = self.charge.bytes().min(whole) - have;

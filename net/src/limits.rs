@@ -149,7 +149,7 @@ impl Network {
         }
     }
 
-    /// Lets requests and responses that linger leave this shard's budgets, while this pool of the node has room.
+    /// Lets requests and responses that linger leave this shard's budgets, while this pool of the node has space.
     pub fn with_lingering(self, lingering: Pool) -> Network {
         Network { lingering, ..self }
     }
@@ -188,7 +188,7 @@ impl Network {
     }
 
     /// Waits for the turn of a read that may need the disk. Such reads get half of the memory,
-    /// which leaves room for producers and for consumers of the newest records.
+    /// which leaves space for producers and for consumers of the newest records.
     pub async fn admit_disk_read(&self, bytes: usize) -> rt::Permit {
         self.disk_reads.acquire(bytes.min(self.memory.max_bytes() / 2) as u64).await
     }
@@ -235,7 +235,7 @@ impl LineBudget {
 /// The memory that requests and responses of one shard use. Invariant: `used` is the sum of the live
 /// charges, and at most one of them has each overdraft.
 ///
-/// Large frames are read only while there is room. If the budget were used up by incomplete frames,
+/// Large frames are read only while there is space. If the budget were used up by incomplete frames,
 /// they would wait for each other. So one request at a time may exceed it (the overdraft), from its
 /// frame to its response. Frames that arrive slowly have an overdraft of their own, because they keep
 /// it for long. Memory is therefore limited by the budget, two frames, the small frames, and a
@@ -300,7 +300,7 @@ impl Shared {
 }
 
 impl MemoryBudget {
-    /// Lets this shard exceed its own bytes while the node's pool has room. Call it before the first charge.
+    /// Lets this shard exceed its own bytes while the node's pool has space. Call it before the first charge.
     pub fn borrow_from(&self, pool: Pool) {
         assert_eq!(self.used_bytes(), 0);
         self.shared.pool.get_or_init(|| pool);
@@ -370,7 +370,7 @@ impl MemoryBudget {
         Charge { budget: self.clone(), bytes: 0, overdraft: None, is_request: true, is_slow: false }
     }
 
-    /// Waits until there is room, then charges the bytes that a fetch may read now: `wanted`, but
+    /// Waits until there is space, then charges the bytes that a fetch may read now: `wanted`, but
     /// only a share of the free bytes, so that other fetches can run too. Call [`Charge::set`] with
     /// the actual size afterwards.
     pub async fn grant(&self, wanted: usize) -> Charge {
@@ -387,16 +387,16 @@ impl MemoryBudget {
         }
     }
 
-    /// Waits until a frame may be read further: there is room, or `charge` has an overdraft, or it
+    /// Waits until a frame may be read further: there is space, or `charge` has an overdraft, or it
     /// gets that of its pace, which is possible while `may_overdraw` returns true.
-    pub(crate) async fn room_for(
+    pub(crate) async fn wait_for_space(
         &self,
         charge: &mut Charge,
         pace: Pace,
         may_overdraw: impl Fn() -> bool,
     ) {
         let lane = self.lane(pace);
-        while !charge.is_overdraft() && !self.has_room(pace) {
+        while !charge.is_overdraft() && !self.has_space(pace) {
             if !lane.overdrawn.get() && may_overdraw() {
                 lane.overdrawn.set(true);
                 charge.overdraft = Some(pace);
@@ -406,7 +406,7 @@ impl MemoryBudget {
         }
     }
 
-    pub(crate) fn has_room(&self, pace: Pace) -> bool {
+    pub(crate) fn has_space(&self, pace: Pace) -> bool {
         !self.is_short() && (pace == Pace::Prompt || !self.needs_backpressure())
     }
 
@@ -472,7 +472,7 @@ impl Charge {
         self.bytes = bytes;
         if is_awaited && less {
             self.budget.lane(Pace::Prompt).freed.notify_all();
-            if self.budget.has_room(Pace::Trickle) {
+            if self.budget.has_space(Pace::Trickle) {
                 self.budget.lane(Pace::Trickle).freed.notify_all();
             }
         }
@@ -541,8 +541,8 @@ mod tests {
         let full = budget.charge(10);
         let (mut first, mut second) = (budget.charge(0), budget.charge(0));
         let ready = |charge: &mut Charge, may| {
-            let room = budget.room_for(charge, Pace::Prompt, || may);
-            std::pin::pin!(room).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+            let space = budget.wait_for_space(charge, Pace::Prompt, || may);
+            std::pin::pin!(space).poll(&mut Context::from_waker(Waker::noop())).is_ready()
         };
         assert!(!ready(&mut first, false), "not while another request must be answered first");
         assert!(ready(&mut first, true));

@@ -69,7 +69,7 @@ struct Awaited {
     /// How long it has waited for requests since the client got the last refusal.
     settling: Duration,
     failed_retries: u32,
-    /// Whether the retry of the first batch waits for room.
+    /// Whether the retry of the first batch waits for space.
     retry_waits: bool,
 }
 
@@ -207,7 +207,7 @@ impl Sent {
         admits.flatten() == Some(false)
     }
 
-    /// Event: it is about to wait for room. False if it must be refused instead, because the retry of an
+    /// Event: it is about to wait for space. False if it must be refused instead, because the retry of an
     /// earlier batch is not ahead of it. The client cannot send that retry in order before it knows.
     pub fn may_wait(&self) -> bool {
         let verdict = self.order.if_open(|all| {
@@ -243,8 +243,8 @@ impl Sent {
     /// Event: it gets a retriable error, and was not appended.
     pub fn refused(&self) {
         self.order.change(|all| {
-            let has_room = all.values().map(|it| it.batches.len()).sum::<usize>() < REMEMBERED_MAX;
-            if !has_room && !all.contains_key(&self.partition) {
+            let has_space = all.values().map(|it| it.batches.len()).sum::<usize>() < REMEMBERED_MAX;
+            if !has_space && !all.contains_key(&self.partition) {
                 return;
             }
             let awaited = all.entry(self.partition).or_default();
@@ -260,7 +260,7 @@ impl Sent {
                 // A retry that fails again keeps the place of its first attempt.
                 Some(0) => awaited.failed_retries += 1,
                 _ if place == 0 => awaited.batches.push_front(self.mark),
-                None if has_room => return awaited.batches.insert(place, self.mark),
+                None if has_space => return awaited.batches.insert(place, self.mark),
                 _ => return,
             }
             awaited.note_retry();
@@ -279,7 +279,7 @@ mod tests {
         order.sent(7, &letters.bytes().fold(BatchBuilder::new(), add).build().unwrap().header)
     }
 
-    /// The batches that a partition with room takes.
+    /// The batches that a partition with space takes.
     fn taken(order: &Arc<RetryOrder>, batches: &str) -> String {
         let take = |letters: &&str| {
             let sent = send(order, letters);

@@ -148,7 +148,7 @@ pub struct ConnectionContext {
     /// Whether others need the request memory, and this connection holds more than its share. Its
     /// batches then do not wait for a stalled partition, on whichever shard that is.
     pub must_yield: Arc<AtomicBool>,
-    /// Whether a batch was refused for lack of room since the last responses were written.
+    /// Whether a batch was refused for lack of space since the last responses were written.
     pub(crate) was_refused: Cell<bool>,
     pub(crate) affinity: RefCell<Affinity>,
     /// The records in the next response. None if no socket is going to send it.
@@ -229,7 +229,7 @@ impl ConnectionContext {
         self.affinity.borrow_mut().produced(other, size_bytes);
     }
 
-    /// Notes that a partition had no room for a batch. The connection then leaves a reserve of the
+    /// Notes that a partition had no space for a batch. The connection then leaves a reserve of the
     /// request memory to others.
     pub fn note_refusal(&self) {
         self.was_refused.set(true);

@@ -148,20 +148,20 @@ impl StateLimit {
         self.excess() > 0
     }
 
-    /// What is used beyond nine tenths of the limit. The last tenth takes new work while room is made for it.
+    /// What is used beyond nine tenths of the limit. The last tenth takes new work while space is made for it.
     pub fn excess(&self) -> u64 {
         self.used().saturating_sub(self.max() / 10 * 9)
     }
 
     /// Whether this much more may be kept.
-    pub fn has_room(&self, more: usize, claimant: Claimant) -> bool {
+    pub fn has_space(&self, more: usize, claimant: Claimant) -> bool {
         let reserve = if claimant == Claimant::Known { self.max() / 4 } else { 0 };
         more == 0 || self.used().saturating_add(more as u64) <= self.max().saturating_add(reserve)
     }
 
     /// Whether this much more may be kept. A refusal is counted, and logged more and more rarely.
     pub fn admits(&self, more: usize, claimant: Claimant) -> bool {
-        if self.has_room(more, claimant) {
+        if self.has_space(more, claimant) {
             return true;
         }
         let (max, setting, remedy) = (self.max(), self.setting(), self.0.remedy);
@@ -198,7 +198,7 @@ impl StateLimit {
     pub fn has_small_reserve(&self, more: usize, claimant: Claimant) -> bool {
         let fits = |sixteenths| self.fits_reserve(more, sixteenths);
         let is_hoarder = |it: &Holder| self.held_by(it) > self.max() / 2;
-        // New state leaves room for known state, of which a hoarder may have taken the usual reserve.
+        // New state leaves space for known state, of which a hoarder may have taken the usual reserve.
         match claimant {
             Claimant::Known => fits(6),
             Claimant::New => fits(2) || (fits(5) && self.holders().all().iter().any(is_hoarder)),
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn new_state_of_many_small_users_leaves_room_for_known_state() {
+    fn new_state_of_many_small_users_leaves_space_for_known_state() {
         let state_limit = StateLimit::default();
         state_limit.set_max(320);
         let (small, mut others) = (state_limit.holders().named("small"), state_limit.share(0));

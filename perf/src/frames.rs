@@ -44,7 +44,7 @@ impl Frames {
         Ok(self.take())
     }
 
-    /// Makes room for the next frame, which must be incomplete, and reads from the socket once.
+    /// Makes space for the next frame, which must be incomplete, and reads from the socket once.
     /// Returns the number of bytes, which is 0 at the end of the stream.
     pub(crate) fn read_once(&mut self) -> io::Result<usize> {
         let length = self.length().unwrap_or_default();

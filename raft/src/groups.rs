@@ -6,13 +6,13 @@
 //! Never does: keep the driver borrowed while it calls a machine, or across an await.
 //!
 //! Raft cannot give back an entry that it has accepted. Data is therefore proposed only while the
-//! log has room for it. If the log fails, no decision can be made durable any more: the loop ends,
+//! log has space for it. If the log fails, no decision can be made durable any more: the loop ends,
 //! every call is refused, and whoever waits in [`Groups::failure`] stops the process.
 
 mod checksums;
 mod healing;
 mod overtaken;
-mod room;
+mod space;
 mod ticks;
 mod transfer;
 
@@ -25,7 +25,7 @@ use raft_proto::eraftpb::{ConfState, Message};
 use rt::{Instant, Mutation, Notify, Shard, Task};
 use wal::{FrameNumber, GroupId, Index, Owner, RecoveredReplica, ReplicaId, Term, Wal, WalError};
 
-pub use self::room::AcceptsRecords;
+pub use self::space::AcceptsRecords;
 pub use self::transfer::TransferOutcome;
 use crate::catch_up::{CatchUp, Ration};
 use crate::driver::{
@@ -38,7 +38,7 @@ use crate::{
     DESCRIPTOR_BYTES,
 };
 
-/// A turn is taken at once when so many bytes are proposed, so that the room that was seen in the
+/// A turn is taken at once when so many bytes are proposed, so that the space that was seen in the
 /// log is still there when they are written. The limit is half a record of the log if that is less.
 const TURN_MAX_BYTES: u64 = 1 << 20;
 
@@ -103,7 +103,7 @@ struct Inner {
     /// See [`Groups::limit_controls`].
     control_max_bytes: Cell<u64>,
     /// See [`Groups::close`].
-    announces_room: Cell<bool>,
+    announces_space: Cell<bool>,
     closed: Cell<bool>,
     failed: RefCell<Option<String>>,
     failure: Notify,
@@ -145,7 +145,7 @@ impl Groups {
             turn_max_bytes: TURN_MAX_BYTES.min(body_max_bytes / 2),
             proposed_bytes: Cell::new(0),
             control_max_bytes: Cell::new(u64::MAX),
-            announces_room: Cell::new(false),
+            announces_space: Cell::new(false),
             closed: Cell::new(false),
             failed: RefCell::default(),
             failure: Notify::new(),
@@ -274,7 +274,7 @@ impl Groups {
         }
         let checked = inner.driver.borrow().must_stage(group, &proposal);
         if checked == Err(ProposeError::StagingFull) {
-            self.announce_room();
+            self.announce_space();
         }
         checked?;
         let logged_bytes = match long && inner.would_stage(group, &proposal, payload_bytes) {
@@ -283,12 +283,12 @@ impl Groups {
         };
         let bytes = inner.proposed_bytes.get() + (logged_bytes + RECORD_BYTES) as u64;
         let waiting = inner.driver.borrow().waiting_bytes();
-        if proposal.kind == EntryKind::Data && !inner.wal.has_data_room(waiting + bytes) {
+        if proposal.kind == EntryKind::Data && !inner.wal.has_data_space(waiting + bytes) {
             return Err(ProposeError::LogFull);
         }
         let placed = inner.driver.borrow_mut().propose(group, &proposal);
         if placed == Err(ProposeError::DiskBehind) {
-            self.announce_room();
+            self.announce_space();
         }
         let placed = placed?;
         inner.proposed_bytes.set(bytes);
@@ -708,7 +708,7 @@ impl Inner {
         }
     }
 
-    /// Sends followers that were away more of what they lack, if clients leave room for it.
+    /// Sends followers that were away more of what they lack, if clients leave space for it.
     fn feed_followers(self: &Rc<Self>) {
         let mut catch_up = self.catch_up.borrow_mut();
         let Some(backlog) = self.driver.borrow().backlog() else { return catch_up.is_over() };

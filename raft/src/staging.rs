@@ -67,8 +67,8 @@ pub trait Staging {
     fn is_rationed(&self) -> bool {
         false
     }
-    /// Whether that part has room for records of this size, staged or not.
-    fn has_room(&self, _bytes: u64) -> bool {
+    /// Whether that part has space for records of this size, staged or not.
+    fn has_space(&self, _bytes: u64) -> bool {
         true
     }
     /// Records of this size were written to the log instead of being staged.

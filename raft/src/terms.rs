@@ -8,7 +8,7 @@
 //! first item is that of the entry before the log start, whose term Raft compares with the logs of
 //! other replicas.
 //!
-//! A checkpoint has room for the newest terms only. If there were more, the list is short after a
+//! A checkpoint has space for the newest terms only. If there were more, the list is short after a
 //! restart, until it is completed from the archive ([`Terms::complete`]).
 
 use wal::{Index, Term};

@@ -34,7 +34,7 @@ impl DatagramSocket {
         Ok(DatagramSocket { inner })
     }
 
-    /// Sends one datagram, or loses it if the socket has no room. An error says that the address cannot be
+    /// Sends one datagram, or loses it if the socket has no space. An error says that the address cannot be
     /// reached from here.
     pub fn send_to(&self, datagram: &[u8], target: SocketAddr) -> io::Result<()> {
         match &self.inner {

@@ -234,7 +234,7 @@ impl Stream {
     }
 
     /// Shuts down both directions: reads on this side end, and the peer reads the end of the
-    /// stream. Deferred bytes for which the socket has no room are lost.
+    /// stream. Deferred bytes for which the socket has no space are lost.
     pub fn shutdown(&self) {
         match &self.inner {
             StreamInner::Uring(stream) => stream.shutdown(),

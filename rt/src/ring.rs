@@ -51,7 +51,7 @@ pub(crate) struct Producer<T> {
 
 impl<T> Producer<T> {
     pub(crate) fn push(&self, value: T) -> Result<(), T> {
-        if !self.has_room() {
+        if !self.has_space() {
             return Err(value);
         }
         let tail = self.tail.get();
@@ -63,7 +63,7 @@ impl<T> Producer<T> {
         Ok(())
     }
 
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         let tail = self.tail.get();
         if tail.wrapping_sub(self.head_seen.get()) < self.ring.slots.len() {
             return true;

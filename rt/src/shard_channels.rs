@@ -1,7 +1,7 @@
 //! Messages between the shards of one node: a channel, which is a ring buffer, for every ordered pair of shards.
 //!
 //! [`ShardChannels`] are created once per node, and every shard joins them once. Sending never blocks a
-//! thread: `try_send` fails if the channel is full, `send` waits for room. A task that receives must
+//! thread: `try_send` fails if the channel is full, `send` waits for space. A task that receives must
 //! never await a send, because two full channels would wait for each other. A message wakes a sleeping
 //! shard, unless it is not awaited ([`Sender::try_send_waking_if`]).
 //! A busy shard checks its channels after every poll, so a message to it costs only a push.
@@ -20,7 +20,7 @@ use crate::shard::{Shard, ShardId};
 use crate::task::{MailHook, Remote};
 
 /// A receiver that always finds messages checks after this many whether other senders wait for
-/// room.
+/// space.
 const POPS_PER_CREDIT_ROUND: u32 = 64;
 
 /// The channels of a node; see the header of this file.
@@ -46,8 +46,8 @@ struct Seat<T> {
     ends: Mutex<Option<Ends<T>>>,
     /// Set when the shard has joined.
     remote: OnceLock<Arc<Remote>>,
-    /// For every sending shard: whether it waits for room in its channel to this shard.
-    wants_room: Vec<AtomicBool>,
+    /// For every sending shard: whether it waits for space in its channel to this shard.
+    wants_space: Vec<AtomicBool>,
 }
 
 struct Ends<T> {
@@ -72,7 +72,7 @@ impl<T: Send + 'static> ShardChannels<T> {
         let seat = |ends| Seat {
             ends: Mutex::new(Some(ends)),
             remote: OnceLock::new(),
-            wants_room: (0..n).map(|_| AtomicBool::new(false)).collect(),
+            wants_space: (0..n).map(|_| AtomicBool::new(false)).collect(),
         };
         let seats = ends.into_iter().map(seat).collect();
         ShardChannels { shared: Arc::new(Shared { shards, capacity: capacity.max(2), seats }) }
@@ -118,14 +118,14 @@ struct Inner<T> {
     next: Cell<usize>,
     pops: Cell<u32>,
     receiver: RefCell<Option<Waker>>,
-    /// The tasks that wait for room, per target shard.
+    /// The tasks that wait for space, per target shard.
     senders: Vec<RefCell<Waiters>>,
 }
 
 impl<T: Send> Inner<T> {
-    fn has_room(&self, target: usize) -> bool {
+    fn has_space(&self, target: usize) -> bool {
         match &self.to[target] {
-            Some(producer) => producer.has_room(),
+            Some(producer) => producer.has_space(),
             None => self.own.borrow().len() < self.channels.capacity,
         }
     }
@@ -183,8 +183,8 @@ impl<T: Send> Inner<T> {
         None
     }
 
-    /// Called before waiting: tells all senders that wait about free room. The fence pairs with the
-    /// one in `announce`: either a sender that found the channel full sees the free room, or this
+    /// Called before waiting: tells all senders that wait about free space. The fence pairs with the
+    /// one in `announce`: either a sender that found the channel full sees the free space, or this
     /// shard sees that the sender waits.
     fn credit_all(&self) {
         fence(Ordering::SeqCst);
@@ -193,30 +193,30 @@ impl<T: Send> Inner<T> {
         }
     }
 
-    /// Asks the receiver to tell this shard when there is room. Checks once more, because room may
+    /// Asks the receiver to tell this shard when there is space. Checks once more, because space may
     /// have been freed meanwhile.
     fn announce(&self, target: usize) {
         let me = usize::from(self.me.0);
         if target == me {
             return;
         }
-        self.channels.seats[target].wants_room[me].store(true, Ordering::Relaxed);
+        self.channels.seats[target].wants_space[me].store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
-        if self.has_room(target) {
+        if self.has_space(target) {
             self.wake_sender(target);
         }
     }
 
-    /// Tells a waiting sender that there is room, and clears its request. The sender may already
-    /// have used that room and repeated its request between the pop and this call. So a sender that
-    /// is told and finds no room asks again.
+    /// Tells a waiting sender that there is space, and clears its request. The sender may already
+    /// have used that space and repeated its request between the pop and this call. So a sender that
+    /// is told and finds no space asks again.
     fn credit(&self, source: usize) {
         if source == usize::from(self.me.0) {
             self.wake_sender(source);
             return;
         }
         let seat = &self.channels.seats[usize::from(self.me.0)];
-        let wants = &seat.wants_room[source];
+        let wants = &seat.wants_space[source];
         if wants.load(Ordering::Relaxed) && wants.swap(false, Ordering::AcqRel) {
             self.tell(source, None);
         }
@@ -246,7 +246,7 @@ impl<T: Send> MailHook for Inner<T> {
             if self.senders[target].borrow().is_empty() {
                 continue;
             }
-            if self.has_room(target) {
+            if self.has_space(target) {
                 self.wake_sender(target);
             } else {
                 self.announce(target);
@@ -320,7 +320,7 @@ impl<T: Send + 'static> Sender<T> {
         self.inner.push(self.target, value, is_awaited)
     }
 
-    /// Waits for room, in order of arrival. Dropping the future sends nothing.
+    /// Waits for space, in order of arrival. Dropping the future sends nothing.
     pub async fn send(&self, value: T) {
         let value = match self.try_send(value) {
             Ok(()) => return,
@@ -357,8 +357,8 @@ impl<T: Send> Drop for Waiting<'_, T> {
     fn drop(&mut self) {
         if let Some(id) = self.id {
             self.inner.senders[self.target].borrow_mut().leave(id);
-            // There may be room for the next waiting sender.
-            if self.inner.has_room(self.target) {
+            // There may be space for the next waiting sender.
+            if self.inner.has_space(self.target) {
                 self.inner.wake_sender(self.target);
             } else if !self.inner.senders[self.target].borrow().is_empty() {
                 self.inner.announce(self.target);
@@ -413,10 +413,10 @@ mod tests {
         assert_eq!([wakes(false), wakes(false), wakes(false)], [false, false, true]);
     }
 
-    /// The receiver has popped a message, but reports the room only after the sender has used it
+    /// The receiver has popped a message, but reports the space only after the sender has used it
     /// and asked for more.
     #[test]
-    fn a_sender_asks_again_if_the_reported_room_is_already_used() {
+    fn a_sender_asks_again_if_the_reported_space_is_already_used() {
         let channels = ShardChannels::new(2, 2);
         let ((queue, from), (_, to)) = (seat(&channels, 0), seat(&channels, 1));
         for value in 0..2 {

@@ -119,7 +119,7 @@ fn a_fetch_of_old_records_reads_about_as_much_as_it_sends() {
     let sent: usize = fetch_from(&mut wire, 64, 64 << 10, 512 << 10).iter().sum();
     let read = metric(&broker, "chronik_read_disk_bytes_total");
     assert!(sent > 480 << 10 && read <= 1.1 * sent as f64, "{read} bytes read, {sent} sent");
-    // Partitions that give less than they may leave room for the next ones, in order.
+    // Partitions that give less than they may leave space for the next ones, in order.
     let sizes = fetch_from(&mut wire, 64, 1 << 20, 4 << 20);
     assert!(sizes[..30].iter().all(|bytes| *bytes > 128_000), "{sizes:?}");
     assert!(sizes[33..].iter().all(|bytes| *bytes < 17_000), "{sizes:?}");

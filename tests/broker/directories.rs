@@ -300,7 +300,7 @@ fn an_older_copy_of_one_directory_is_refused() {
 }
 
 #[test]
-fn a_directory_without_room_is_not_added_and_doctor_says_so() {
+fn a_directory_without_space_is_not_added_and_doctor_says_so() {
     let mut node = Node::stopped();
     for command in ["doctor", "standalone --bind-addr 127.0.0.1 --kafka-port 0"] {
         let (exit, text) =

@@ -20,7 +20,7 @@ use crate::support::{eventually, run, Broker};
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const VALUE_BYTES: usize = 500_000;
-/// How long a broker without room may try to take a record before it refuses it.
+/// How long a broker without space may try to take a record before it refuses it.
 const OFFER_MS: i32 = 4_000;
 /// Of the log of two shards, in files of 4 MiB.
 const LOG_BYTES: u64 = 64 << 20;
@@ -99,7 +99,7 @@ impl Topic {
         self.send(broker, TIMEOUT_MS)
     }
 
-    /// As [`Topic::produce`], to a broker that may have no room for it.
+    /// As [`Topic::produce`], to a broker that may have no space for it.
     fn offer(&mut self, broker: &Broker) -> Result<(), (i16, String)> {
         self.send(broker, OFFER_MS)
     }
@@ -249,7 +249,7 @@ fn a_full_disk_is_served_from_started_on_and_healed() {
     kept.check(&broker);
     gone.check(&broker);
 
-    // Once more, and this time it is the broker's own data that makes room.
+    // Once more, and this time it is the broker's own data that makes space.
     let foreign = Foreign::fill();
     kept.produce_until_refused(&broker);
     gone.delete(&broker);

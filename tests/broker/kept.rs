@@ -1,5 +1,5 @@
 //! Each kind of thing that clients can make a node keep has a limit, a metric and a clear refusal. At the limit, those
-//! who were there before go on, and removing things makes room.
+//! who were there before go on, and removing things makes space.
 
 use kafka_protocol::messages::*;
 use net::builder::BatchBuilder;

@@ -191,7 +191,7 @@ fn a_transaction_that_was_committed_again_stays_committed_after_a_restore() {
     assert_eq!(committed(&restored(broker, &flags).address()), "first doubt last");
 }
 
-/// The one lost offset may have been the marker of either producer, and has room for only one.
+/// The one lost offset may have been the marker of either producer, and has space for only one.
 #[test]
 fn records_before_a_gap_stay_aborted_after_a_restore() {
     let (mut broker, application) = started();

@@ -39,7 +39,7 @@ fn fetch_request(topic: &str, offset: i64) -> FetchRequest {
     requests::fetch(topic, 0, offset, i32::MAX).with_max_wait_ms(100).with_min_bytes(1)
 }
 
-/// Sends so many batches, some at once, again where the broker says that it has no room; gives how
+/// Sends so many batches, some at once, again where the broker says that it has no space; gives how
 /// many were acknowledged.
 fn produce_all(port: u16, topic: &str) -> usize {
     let mut wire = Wire::connect(port);

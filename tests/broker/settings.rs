@@ -164,7 +164,7 @@ fn batch_of_bytes(bytes: usize) -> Vec<u8> {
     batch(&[&value])
 }
 
-/// The log of each shard has files of 4 MiB. The first batch after a start finds no room in its segment.
+/// The log of each shard has files of 4 MiB. The first batch after a start finds no space in its segment.
 #[test]
 #[ignore = "long: .ci/run broker-long runs it"]
 fn a_batch_may_be_as_long_as_a_request() {

@@ -231,7 +231,7 @@ impl Frame {
         self.records += 1;
     }
 
-    /// Puts the frame behind what is in the file; false if there is no room for it.
+    /// Puts the frame behind what is in the file; false if there is no space for it.
     fn finish(mut self, file: &mut Vec<u8>, salt: u64, number: u64) -> bool {
         let position = file.len() as u64;
         if self.records == 0 || position + self.bytes.len() as u64 > WAL_FILE_BYTES {

@@ -174,7 +174,7 @@ fn cost(stream: &mut TcpStream, records: usize, payload_bytes: usize) -> Cost {
 }
 
 #[test]
-fn a_produce_allocates_nothing_per_record_and_has_room_for_its_payload_twice() {
+fn a_produce_allocates_nothing_per_record_and_has_space_for_its_payload_twice() {
     let directory = tempfile::tempdir().expect("a folder");
     let (running, port) = start_node(directory.path());
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");

@@ -71,13 +71,13 @@ fn next(core: &Core) -> Next {
     if state.stop != Stop::Running {
         return Next::Wait;
     }
-    let room = crate::recycle::fits_spare(&state, &core.options);
-    if newest == state.group_commit.file() && (!state.spares.is_empty() || room) {
+    let has_space = crate::recycle::fits_spare(&state, &core.options);
+    if newest == state.group_commit.file() && (!state.spares.is_empty() || has_space) {
         return Next::Prepare(newest.next());
     }
     // After the disk was full, creating a file is the only way to notice that there is space again.
     // The file may exceed the budget, because the log begins no files beyond the budget until then.
-    if (room && core.options.fill_ahead) || state.disk_full {
+    if (has_space && core.options.fill_ahead) || state.disk_full {
         return Next::Fill;
     }
     Next::Wait
@@ -190,7 +190,7 @@ async fn make_spare(
     };
     if made.is_some() && std::mem::take(&mut core.state_mut().disk_full) {
         tracing::info!(shard = core.shard.id().0, "there is space for further log files again");
-        core.has_gained_room();
+        core.has_gained_space();
     }
     Ok(made)
 }

@@ -16,9 +16,9 @@ use std::time::Duration;
 use rt::{Buf, Instant, Shard};
 
 /// A frame is begun only where this fraction of an allocation is left, because it would soon be full.
-const ROOM_MIN_DIVISOR: usize = 16;
+const SPACE_MIN_DIVISOR: usize = 16;
 /// A frame is begun only where this many bytes are left. This matters if allocations are small.
-const ROOM_MIN_BYTES: usize = 16 << 10;
+const SPACE_MIN_BYTES: usize = 16 << 10;
 /// Frames up to this length are copied.
 const SHORT_BYTES: usize = 12 << 10;
 /// The shard keeps an allocation for reuse until this time after its first frame.
@@ -41,7 +41,7 @@ impl FrameBuffers {
 
     /// An empty buffer with at least this capacity.
     pub(crate) fn take(&mut self, shard: &Shard, bytes: usize) -> Buf {
-        let least = bytes.max(self.allocation_bytes / ROOM_MIN_DIVISOR).max(ROOM_MIN_BYTES);
+        let least = bytes.max(self.allocation_bytes / SPACE_MIN_DIVISOR).max(SPACE_MIN_BYTES);
         let is_first = !std::mem::replace(&mut self.was_used, true);
         match self.unused.take() {
             Some(unused) if unused.capacity() >= least => unused,

@@ -86,10 +86,10 @@ pub(crate) struct Core {
     pub preparer_wakeup: Notify,
     /// A file may have become recyclable.
     pub recycler_wakeup: Notify,
-    /// The log may run short of room; one listener.
+    /// The log may run short of space; one listener.
     pub pressure_wakeup: Notify,
-    /// There may be room for data again.
-    pub room_wakeup: Notify,
+    /// There may be space for data again.
+    pub space_wakeup: Notify,
     /// A frame is durable, or the log has ended; one consumer.
     pub frame_wakeup: Notify,
     /// A running replica was fenced; one consumer.
@@ -143,7 +143,7 @@ pub(crate) struct State {
     pub unconfirmed: bool,
     pub poisoned: Option<DiskError>,
     pub stop: Stop,
-    /// Data was refused for want of room, and no room has been made since.
+    /// Data was refused for want of space, and no space has been made since.
     pub refusing: bool,
     /// See [`crate::Wal::apply_backpressure`].
     pub backpressure: Backpressure,
@@ -195,7 +195,7 @@ impl Core {
             preparer_wakeup: Notify::new(),
             recycler_wakeup: Notify::new(),
             pressure_wakeup: Notify::new(),
-            room_wakeup: Notify::new(),
+            space_wakeup: Notify::new(),
             frame_wakeup: Notify::new(),
             fence_wakeup: Notify::new(),
             unreadable: RefCell::default(),
@@ -233,7 +233,7 @@ impl Core {
         Ok(placed)
     }
 
-    /// Appends a record, if there is room for one of its class.
+    /// Appends a record, if there is space for one of its class.
     pub(crate) fn put(&self, parts: &Parts<'_>, class: RecordClass) -> Result<Placed, WalError> {
         let mut state = self.state_mut();
         let max = match parts.relocated {
@@ -270,18 +270,18 @@ impl Core {
         Ok(Placed { frame, offset, length: location.length, location })
     }
 
-    /// Data is refused, so the flusher must make room.
+    /// Data is refused, so the flusher must make space.
     pub(crate) fn refuse(&self) {
         self.state_mut().refusing = true;
         self.recycler_wakeup.notify_one();
         self.pressure_wakeup.notify_one();
     }
 
-    /// There is more room now.
-    pub(crate) fn has_gained_room(&self) {
+    /// There is more space now.
+    pub(crate) fn has_gained_space(&self) {
         self.state_mut().refusing = false;
         self.recycler_wakeup.notify_one();
-        self.room_wakeup.notify_all();
+        self.space_wakeup.notify_all();
         self.change.notify_all();
     }
 
@@ -300,7 +300,7 @@ impl Core {
         self.frame_wakeup.notify_one();
         self.end_wakeup.notify_one();
         self.pressure_wakeup.notify_one();
-        self.room_wakeup.notify_all();
+        self.space_wakeup.notify_all();
         self.change.notify_all();
     }
 
@@ -370,7 +370,7 @@ impl State {
         {
             return Err(WalError::Tombstoned(parts.owner));
         }
-        if class == RecordClass::Data && !self.has_data_room(body_length, options) {
+        if class == RecordClass::Data && !self.has_data_space(body_length, options) {
             return Err(WalError::Exhausted);
         }
         if let Some(replica) = replica.filter(|_| !parts.relocated) {
@@ -380,21 +380,21 @@ impl State {
     }
 
     /// Whether data with a body of this size fits without the reserved files.
-    fn has_data_room(&self, body_length: usize, options: &WalOptions) -> bool {
+    fn has_data_space(&self, body_length: usize, options: &WalOptions) -> bool {
         let begun = u64::from(self.group_commit.switches_file(body_length));
         self.free_files(options) >= RESERVED_FILES + begun
     }
 
     /// Approximately how many bytes of data the log would accept now.
-    pub(crate) fn data_room_bytes(&self, options: &WalOptions) -> u64 {
+    pub(crate) fn data_space_bytes(&self, options: &WalOptions) -> u64 {
         match self.free_files(options).checked_sub(RESERVED_FILES) {
-            Some(files) => files * options.file_bytes + self.group_commit.room_in_file(),
+            Some(files) => files * options.file_bytes + self.group_commit.space_in_file(),
             None => 0,
         }
     }
 
-    /// Whether there is room for a frame without records, without waiting for a new file.
-    pub(crate) fn has_room_for_empty(&self, options: &WalOptions) -> bool {
+    /// Whether there is space for a frame without records, without waiting for a new file.
+    pub(crate) fn has_space_for_empty(&self, options: &WalOptions) -> bool {
         let next = self.group_commit.file().next();
         let next_is_ready = || self.files.contains_key(&next) && self.free_files(options) > 0;
         !self.group_commit.empty_switches_file() || next_is_ready()
@@ -486,7 +486,7 @@ impl State {
         }
     }
 
-    /// The maximum size of all files: the budget, or more if live records leave no room in it.
+    /// The maximum size of all files: the budget, or more if live records leave no space in it.
     pub(crate) fn budget_bytes(&self, options: &WalOptions) -> u64 {
         options.budget_bytes.max(self.budget_min_bytes)
     }

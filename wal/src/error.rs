@@ -61,8 +61,8 @@ pub enum WalError {
     /// [`crate::Wal::stop`] was called.
     #[error("the log is stopped")]
     Stopped,
-    /// The budget has no room for data until older files are recycled: flush the owners of
-    /// [`crate::Wal::oldest_live_owners`]. Votes, memberships and checkpoints still have room.
+    /// The budget has no space for data until older files are recycled: flush the owners of
+    /// [`crate::Wal::oldest_live_owners`]. Votes, memberships and checkpoints still have space.
     #[error("the budget of the write-ahead log is used up")]
     Exhausted,
     /// The record cannot fit into a file of the log.
@@ -86,7 +86,7 @@ pub enum WalError {
     Disk(#[from] DiskError),
     /// A start needs a log file, but the disk has no space for one and there is no spare file.
     #[error("no room for a log file of {bytes} bytes: {error}")]
-    NoRoom { bytes: u64, error: DiskError },
+    NoSpace { bytes: u64, error: DiskError },
     /// A file that this program must not change.
     #[error("log file {name}: {reason}")]
     Header { name: String, reason: HeaderError },

@@ -3,7 +3,7 @@
 //! The place of a record is known when it is appended, so each frame gets its place when it is
 //! begun: one after the other in a file, then in the next file. Body bytes are copied here;
 //! only short frames are copied again. The buffer of a frame never grows (`buffers`): a full frame is closed, and the next
-//! one is begun. Each frame reserves room for the inventory of the previous one (`inventory`).
+//! one is begun. Each frame reserves space for the inventory of the previous one (`inventory`).
 //! Without I/O; one per shard.
 
 use std::collections::VecDeque;
@@ -34,7 +34,7 @@ pub(crate) struct Frame {
     contents: Contents,
     /// Reserved for the inventory of the previous frame.
     inventory_bytes: u64,
-    /// The room for this frame in its file; the buffer has at least this capacity.
+    /// The space for this frame in its file; the buffer has at least this capacity.
     limit_bytes: u64,
     /// The payloads to which its pointers refer. The frame is written when all of them are durable.
     pub payloads: Vec<PayloadDurable>,
@@ -60,7 +60,7 @@ pub(crate) struct GroupCommit {
     next_number: FrameNumber,
     next_file_bytes: u64,
     frame_max_bytes: u64,
-    /// The next frame that is begun must have this much room.
+    /// The next frame that is begun must have this much space.
     expected_bytes: u64,
     pub buffers: FrameBuffers,
     salts: Salts,
@@ -173,7 +173,7 @@ impl GroupCommit {
     }
 
     /// The bytes that are left in the current file.
-    pub(crate) fn room_in_file(&self) -> u64 {
+    pub(crate) fn space_in_file(&self) -> u64 {
         self.file_bytes - self.end_of_plan()
     }
 
@@ -182,11 +182,11 @@ impl GroupCommit {
     pub(crate) fn fill_lag(&self, left: u64, bytes: u64) -> u64 {
         let margin = self.file_bytes / 8;
         left.saturating_sub(
-            self.room_in_file().saturating_sub(margin) * bytes / (self.file_bytes - margin),
+            self.space_in_file().saturating_sub(margin) * bytes / (self.file_bytes - margin),
         )
     }
 
-    /// Announces records of this total size: the next frame must have room for all of them.
+    /// Announces records of this total size: the next frame must have space for all of them.
     pub(crate) fn expect(&mut self, record_bytes: u64) {
         self.expected_bytes =
             blocks(FRAME_HEADER_BYTES as u64 + record_bytes).min(self.frame_max_bytes);
@@ -258,15 +258,15 @@ impl GroupCommit {
                 self.begun.pop_front();
             }
         }
-        let room = self.file_bytes - self.position;
-        assert!(blocks(needed) <= room, "the size of records is checked before they are pushed");
-        // A record that fills its file leaves no room for it.
+        let space = self.file_bytes - self.position;
+        assert!(blocks(needed) <= space, "the size of records is checked before they are pushed");
+        // A record that fills its file leaves no space for it.
         let inventory_bytes = before.unwrap_or(self.last_inventory_bytes);
-        let inventory_bytes = if needed + inventory_bytes <= room { inventory_bytes } else { 0 };
+        let inventory_bytes = if needed + inventory_bytes <= space { inventory_bytes } else { 0 };
         let needed = needed + inventory_bytes;
-        let least = blocks(needed).max(std::mem::take(&mut self.expected_bytes)).min(room);
+        let least = blocks(needed).max(std::mem::take(&mut self.expected_bytes)).min(space);
         let mut buf = self.buffers.take(shard, least as usize);
-        let limit_bytes = (buf.capacity() as u64).min(self.frame_max_bytes.max(least)).min(room);
+        let limit_bytes = (buf.capacity() as u64).min(self.frame_max_bytes.max(least)).min(space);
         buf.resize_zeroed(FRAME_HEADER_BYTES);
         let salt = self.salt_of(self.file);
         self.frames.push_back(Frame {

@@ -2,7 +2,7 @@
 //! replicas a corrupt frame concerns.
 //!
 //! Each frame ends with an inventory: 8 bytes (group, kind, index) for each record of the previous
-//! frame, then the same for earlier frames, as far as its last block has room. So a corrupt frame
+//! frame, then the same for earlier frames, as far as its last block has space. So a corrupt frame
 //! affects only replicas that had a live record in it. See FORMAT.md, "Inventory". If an inventory
 //! is missing, recovery fences more replicas than necessary. Pure; there is one history per shard.
 
@@ -147,11 +147,11 @@ impl History {
     }
 
     /// Appends the inventory to a frame, without its checksum: first the previous frame, for which
-    /// room is reserved, then others that fit into the last block.
+    /// space is reserved, then others that fit into the last block.
     pub(crate) fn append_to(&self, frame: &mut Buf, set_aside: u64) {
         let start = frame.len();
-        let room = blocks(start as u64 + set_aside) as usize - start;
-        let (taken, bytes) = self.newest_within(room.saturating_sub(HEAD_BYTES));
+        let space = blocks(start as u64 + set_aside) as usize - start;
+        let (taken, bytes) = self.newest_within(space.saturating_sub(HEAD_BYTES));
         if taken == 0 {
             return;
         }
@@ -161,10 +161,10 @@ impl History {
         frame.extend_from_slice(&self.encoded[..bytes]);
     }
 
-    /// How many of the newest frames fit into `room` bytes, and their length.
-    fn newest_within(&self, room: usize) -> (usize, usize) {
+    /// How many of the newest frames fit into `space` bytes, and their length.
+    fn newest_within(&self, space: usize) -> (usize, usize) {
         let end = |before: &u64| (self.total - before) as usize;
-        let frames = self.totals_before.partition_point(|before| end(before) <= room);
+        let frames = self.totals_before.partition_point(|before| end(before) <= space);
         (frames, frames.checked_sub(1).map_or(0, |last| end(&self.totals_before[last])))
     }
 }
@@ -252,9 +252,9 @@ mod tests {
         assert_eq!(Item::of(&fence).encode(), [0, 0, 0, 0, 0x49, 0, 0, 0]);
     }
 
-    /// Inventories as frames carry them: the frame before always, older ones while there is room.
+    /// Inventories as frames carry them: the frame before always, older ones while there is space.
     #[test]
-    fn a_frame_knows_the_one_before_it_and_what_else_there_is_room_for() {
+    fn a_frame_knows_the_one_before_it_and_what_else_there_is_space_for() {
         rt::sim::run(1, |shard| async move {
             let mut history = History::default();
             for number in 0..200 {

@@ -88,7 +88,7 @@ impl WalOptions {
     }
 
     /// Options with which the log takes records of these lengths at once.
-    pub fn with_room_for(self, bodies: &[u64]) -> WalOptions {
+    pub fn with_space_for(self, bodies: &[u64]) -> WalOptions {
         let longest = bodies.iter().max().map_or(0, |bytes| bytes + BLOCK_BYTES);
         let fitted = self.fitted_to(longest);
         let budget_bytes = fitted.budget_bytes + 2 * bodies.iter().sum::<u64>();

@@ -201,7 +201,7 @@ async fn tidy(
 
 /// The log relies on its files having their disk space, but a copy of the data directory may have
 /// made them sparse. A spare for which the disk has no space is removed, so that the log knows how
-/// much room it really has.
+/// much space it really has.
 async fn reserve_space(dir: &Dir, found: &mut WalDirectory) -> Result<(), WalError> {
     for (name, bytes) in std::mem::take(&mut found.spares) {
         let spare = dir.open_file(&name, FileOptions::READ_WRITE_DIRECT).await?;
@@ -287,7 +287,7 @@ async fn begin_file(
         None => {
             let bytes = options.first_file_bytes;
             let made = files::make_spare(shard, dir, bytes, |_| Some(Work::flush(1.0))).await;
-            let made = made.map_err(|error| no_room(bytes, error.into()))?;
+            let made = made.map_err(|error| no_space(bytes, error.into()))?;
             (made.expect("the first log file cannot be refused"), bytes)
         }
     };
@@ -297,9 +297,9 @@ async fn begin_file(
     Ok(file)
 }
 
-fn no_room(bytes: u64, error: DiskError) -> WalError {
+fn no_space(bytes: u64, error: DiskError) -> WalError {
     match error.is_no_space() {
-        true => WalError::NoRoom { bytes, error },
+        true => WalError::NoSpace { bytes, error },
         false => WalError::Disk(error),
     }
 }

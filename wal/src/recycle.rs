@@ -15,17 +15,17 @@
 //!    (The exceptions are a file smaller than F, from a start without a spare or from a smaller
 //!    budget, which is recycled only once, and records so long that they leave the end of a file
 //!    empty.)
-//! 4. While the disk is full, a file is recycled only if the existing files have room for the
+//! 4. While the disk is full, a file is recycled only if the existing files have space for the
 //!    relocation and for F/8 of votes and checkpoints. So nothing that frees space waits for the
 //!    disk.
 //! 5. So only two things can prevent recycling: more than about 7/8 of the oldest file is live, or
 //!    long records are relocated again and again. The layers above get the owners of these records
-//!    and write checkpoints, for which there is room. Some records cannot be replaced by
+//!    and write checkpoints, for which there is space. Some records cannot be replaced by
 //!    checkpoints, such as a partition's last batch if it does not fill a block. When the layers
 //!    above report that ([`go_on_with_what_lives`]), all files are recycled one after the other,
 //!    and the log may use twice the size of the live records plus three files, if the budget is
 //!    smaller. The records in any two consecutive files fill more than one file, so the live
-//!    records need no more than that, and there is room for data.
+//!    records need no more than that, and there is space for data.
 
 use std::rc::Rc;
 
@@ -115,19 +115,19 @@ pub(crate) fn go_on_with_what_lives(core: &Core) {
             "live records leave no room for data within the log's budget, so it takes more disk \
              space"
         );
-        core.has_gained_room();
+        core.has_gained_space();
     }
     core.recycler_wakeup.notify_one();
 }
 
-/// The maximum size of a log in which all files were recycled, plus room for data.
+/// The maximum size of a log in which all files were recycled, plus space for data.
 fn needed_budget_bytes(state: &State, options: &WalOptions) -> u64 {
     let relocated_bytes: u64 =
         state.index.live_by_file().map(|live| relocation_bytes(live, options)).sum();
     2 * relocated_bytes + (RESERVED_FILES + 1) * options.file_bytes
 }
 
-/// Whether the existing files have room for this much, and for the records that free space.
+/// Whether the existing files have space for this much, and for the records that free space.
 fn fits_full_disk(state: &State, options: &WalOptions, cost: u64) -> bool {
     let beside = options.file_bytes / 8;
     let whole_file = options.file_bytes - BLOCK_BYTES;
@@ -136,7 +136,7 @@ fn fits_full_disk(state: &State, options: &WalOptions, cost: u64) -> bool {
         // Any two consecutive files contain more than one file can.
         files => (files / 2).max(1) * whole_file,
     };
-    cost + beside <= state.group_commit.room_in_file() || cost + beside <= surely_filled
+    cost + beside <= state.group_commit.space_in_file() || cost + beside <= surely_filled
 }
 
 /// Appends every live record of `file` again, and waits until all of them are durable.
@@ -342,7 +342,7 @@ async fn retire(core: &Rc<Core>, sequence: FileSequence) -> Result<(), WalError>
     }
     let spare = dispose(core, &name, fate).await?;
     core.state_mut().spares.extend(spare);
-    core.has_gained_room();
+    core.has_gained_space();
     Ok(())
 }
 

@@ -71,7 +71,7 @@ impl Wal {
 
     /// As [`Self::append`], but an entry is never refused because of space. For entries that free
     /// space or that the group needs (log starts, membership, the empty entry of an election), and
-    /// for those that [`Self::has_data_room`] has admitted before.
+    /// for those that [`Self::has_data_space`] has admitted before.
     pub fn append_reserved(&self, record: RecordRef<'_>) -> Result<Placed, WalError> {
         self.append_checked(record, RecordClass::Needed)
     }
@@ -352,39 +352,39 @@ impl Wal {
     }
 
     /// Whether the log would accept this many bytes of data now. For callers that must know it in
-    /// advance, since an entry that Raft has accepted cannot be withdrawn. If there is no room, the
+    /// advance, since an entry that Raft has accepted cannot be withdrawn. If there is no space, the
     /// log begins to free space.
-    pub fn has_data_room(&self, bytes: u64) -> bool {
-        self.has_room_to_follow(bytes) && self.core.state().backpressure == Backpressure::Off
+    pub fn has_data_space(&self, bytes: u64) -> bool {
+        self.has_space_to_follow(bytes) && self.core.state().backpressure == Backpressure::Off
     }
 
     /// The same for the entries of a leader on another node.
-    pub fn has_room_to_follow(&self, bytes: u64) -> bool {
-        let room = self.core.state().data_room_bytes(&self.core.options);
-        if bytes > room {
+    pub fn has_space_to_follow(&self, bytes: u64) -> bool {
+        let space = self.core.state().data_space_bytes(&self.core.options);
+        if bytes > space {
             self.core.refuse();
         }
-        bytes <= room && self.core.state().backpressure < Backpressure::All
+        bytes <= space && self.core.state().backpressure < Backpressure::All
     }
 
     /// What was admitted before is still taken.
     pub fn apply_backpressure(&self, who: Backpressure) {
         if std::mem::replace(&mut self.core.state_mut().backpressure, who) > who {
-            self.core.room_wakeup.notify_all();
+            self.core.space_wakeup.notify_all();
         }
     }
 
     /// Reports that no checkpoint can replace further records. If data is refused nevertheless,
-    /// every file is recycled, however full of live records it is, and if these leave no room in
+    /// every file is recycled, however full of live records it is, and if these leave no space in
     /// the budget, the log exceeds it. To be called by the flusher when no data is in flight, but
     /// not while segments cannot be written: then the log would grow with all new data.
     pub fn nothing_to_flush(&self) {
         recycle::go_on_with_what_lives(&self.core);
     }
 
-    /// Resolves when there may be room for data again, or when the log has ended.
-    pub async fn gains_room(&self) {
-        self.core.room_wakeup.notified().await;
+    /// Resolves when there may be space for data again, or when the log has ended.
+    pub async fn wait_for_space(&self) {
+        self.core.space_wakeup.notified().await;
     }
 
     /// Resolves when [`Self::pressure`] may have risen. There must be only one listener, the

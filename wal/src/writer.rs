@@ -66,11 +66,11 @@ fn next(core: &Core, commits: &mut Commits, confirm_at: Instant) -> Next {
     let buffers_expire = state.group_commit.buffers.expire(now);
     let mut is_empty_due = false;
     if state.group_commit.is_empty() {
-        let room = state.has_room_for_empty(&core.options);
-        let confirm = state.unconfirmed && room;
+        let has_space = state.has_space_for_empty(&core.options);
+        let confirm = state.unconfirmed && has_space;
         if state.stop == Stop::Asked {
             state.stop = Stop::Sealed;
-            if room {
+            if has_space {
                 state.group_commit.push_empty(&core.shard, true);
             }
         } else if state.stop == Stop::Running {
@@ -114,7 +114,7 @@ fn debt(state: &State, options: &WalOptions, bytes: u64) -> f64 {
         // The flush's checkpoints wait behind these frames, as on a follower that catches up.
         return 0.0;
     }
-    1.0 - state.data_room_bytes(options).clamp(1, budget) as f64 / budget as f64
+    1.0 - state.data_space_bytes(options).clamp(1, budget) as f64 / budget as f64
 }
 
 /// After an error the log has failed already.

@@ -92,17 +92,18 @@ impl Shares {
         is_admitted
     }
 
-    /// Makes room for the line of an admitted event, or counts it as dropped.
+    /// Makes space for the line of an admitted event, or counts it as dropped.
     pub(crate) fn enqueue(&mut self, source: &Source, bytes: usize) -> bool {
         let own = self.held.entry(self.hasher.hash_one(&source.name)).or_default();
-        let has_room = own.queued_bytes + self.all.queued_bytes + 2 * bytes <= 2 * QUEUED_MAX_BYTES;
-        if has_room {
+        let has_space =
+            own.queued_bytes + self.all.queued_bytes + 2 * bytes <= 2 * QUEUED_MAX_BYTES;
+        if has_space {
             own.queued_bytes += bytes;
             self.all.queued_bytes += bytes;
         } else {
             self.note_dropped(source);
         }
-        has_room
+        has_space
     }
 
     pub(crate) fn dequeue(&mut self, source: &Source, bytes: usize, is_written: bool) {
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn many_floods_leave_room_for_users_and_links_in_bounded_memory() {
+    fn many_floods_leave_space_for_users_and_links_in_bounded_memory() {
         let shares = &mut Shares::default();
         for number in 0..300 {
             assert!(admitted(shares, &user(number), 1000) >= 200);
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_has_room_for_another_source_and_all_is_returned() {
+    fn a_full_queue_has_space_for_another_source_and_all_is_returned() {
         let (shares, tenant, admin) = (&mut Shares::default(), user("tenant"), user("admin"));
         let queued = (0..100).filter(|_| shares.admit(&tenant) && shares.enqueue(&tenant, 1 << 20));
         assert_eq!(queued.count() << 20, QUEUED_MAX_BYTES);

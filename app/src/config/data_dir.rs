@@ -162,7 +162,7 @@ mod tests {
     use super::*;
     use crate::config::{resolve, Sources};
 
-    /// A machine with the unit's file, its default directory `old`, and room for the directory `new`.
+    /// A machine with the unit's file, its default directory `old`, and space for the directory `new`.
     struct Machine(tempfile::TempDir);
 
     impl Machine {

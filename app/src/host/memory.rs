@@ -20,7 +20,7 @@ const RESERVE_DIVISOR: u64 = 5;
 /// A budget whose limit follows the free memory within `bounds`, for as long as the process runs.
 ///
 /// Sockets can keep evicted pages of the cache allocated. So zero-copy sends are allowed only while
-/// there is room for the smallest cache in addition to the present one.
+/// there is space for the smallest cache in addition to the present one.
 pub(crate) fn follow(root: &Path, bounds: RangeInclusive<u64>) -> io::Result<CacheBudget> {
     let meminfo = HostMemory::find(root);
     let groups = memory_groups(root);
@@ -33,8 +33,8 @@ pub(crate) fn follow(root: &Path, bounds: RangeInclusive<u64>) -> io::Result<Cac
         if used_bytes > 0 || is_fixed {
             let spare = spare_bytes(&meminfo, &groups);
             watched.set_limit_bytes(limit_bytes(used_bytes, spare, &bounds));
-            let room = spare.and_then(|bytes| u64::try_from(bytes).ok());
-            rt::uring::allow_zero_copy(room >= Some(*bounds.start()));
+            let space = spare.and_then(|bytes| u64::try_from(bytes).ok());
+            rt::uring::allow_zero_copy(space >= Some(*bounds.start()));
         }
     })?;
     Ok(budget)

@@ -179,7 +179,7 @@ fn write_stdout(text: String) -> io::Result<()> {
     waiting.recv_timeout(STDOUT_TIMEOUT).map_err(io::Error::other)?
 }
 
-/// Waits for room in a stream even if it is non-blocking.
+/// Waits for space in a stream even if it is non-blocking.
 struct Blocking<W>(W);
 
 impl<W: Write> Write for Blocking<W> {

@@ -45,7 +45,7 @@ impl MigrationError {
             }
             Cause::Layout(LayoutError::Disk(error))
             | Cause::Wal(WalError::Disk(error) | WalError::Poisoned(error)) => error.is_no_space(),
-            Cause::Wal(error) => matches!(error, WalError::NoRoom { .. }),
+            Cause::Wal(error) => matches!(error, WalError::NoSpace { .. }),
             _ => false,
         }
     }

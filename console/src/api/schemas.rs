@@ -17,7 +17,7 @@ use crate::http::reply::Reply;
 const LOOKUPS_MAX: usize = 10;
 
 /// Takes a subject, a key or value, and the header that may name its schema. If either names one,
-/// it returns the schema's id, the JSON or why there is none, and whether it has no room for further
+/// it returns the schema's id, the JSON or why there is none, and whether it has no space for further
 /// schemas. For plain threads only.
 pub(crate) type Decoder = Box<dyn FnMut(&str, &[u8], Option<&[u8]>) -> Option<Outcome> + Send>;
 pub(crate) type Outcome = (Option<i32>, std::result::Result<String, String>, bool);

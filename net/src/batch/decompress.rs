@@ -70,8 +70,8 @@ impl<'a> Decompression<'a> {
                 _ => Err(CompressError::TooLarge { limit_bytes: self.limit_bytes }),
             };
         }
-        let room = out.len().min(self.left_bytes);
-        let read = self.step(&mut out[..room])?;
+        let space = out.len().min(self.left_bytes);
+        let read = self.step(&mut out[..space])?;
         self.left_bytes -= read;
         Ok(read)
     }

@@ -300,7 +300,7 @@ pub enum BatchError {
     #[error("sequence {base_sequence} with producer id {producer_id}")]
     Sequence { producer_id: i64, base_sequence: i32 },
     #[error("{record_count} records do not fit into {body_bytes} bytes")]
-    NoRoomForRecords { record_count: i32, body_bytes: usize },
+    NoSpaceForRecords { record_count: i32, body_bytes: usize },
 }
 
 impl BatchError {
@@ -321,7 +321,7 @@ impl BatchError {
             | BatchError::OldMagic(_)
             | BatchError::BaseOffset(_)
             | BatchError::RecordCount { .. }
-            | BatchError::NoRoomForRecords { .. }
+            | BatchError::NoSpaceForRecords { .. }
             | BatchError::Control
             | BatchError::Sequence { .. } => ErrorCode::InvalidRecord,
         }
@@ -333,7 +333,7 @@ impl BatchError {
             self,
             BatchError::BaseOffset(_)
                 | BatchError::RecordCount { .. }
-                | BatchError::NoRoomForRecords { .. }
+                | BatchError::NoSpaceForRecords { .. }
                 | BatchError::Control
                 | BatchError::Sequence { .. }
         )
@@ -424,7 +424,7 @@ impl Batch {
             _ => DECOMPRESSED_MAX_BYTES,
         };
         if record_count as usize > body_bytes / RECORD_BYTES_MIN {
-            return Err(BatchError::NoRoomForRecords { record_count, body_bytes });
+            return Err(BatchError::NoSpaceForRecords { record_count, body_bytes });
         }
         if header.is_control() {
             return Err(BatchError::Control);

@@ -102,8 +102,8 @@ impl Scratch {
         if size & LZ4_UNCOMPRESSED_BIT != 0 {
             return Some(block);
         }
-        let room = Some(LZ4_BLOCK_MAX_BYTES as i32);
-        let length = lz4::block::decompress_to_buffer(block, room, &mut self.buffer).ok()?;
+        let space = Some(LZ4_BLOCK_MAX_BYTES as i32);
+        let length = lz4::block::decompress_to_buffer(block, space, &mut self.buffer).ok()?;
         Some(&self.buffer[..length])
     }
 

@@ -36,7 +36,7 @@ pub fn with_records<'a>(
 pub struct Rewrite {
     header: BatchHeader,
     newest_ms: i64,
-    /// Room for the header, then the uncompressed records.
+    /// Space for the header, then the uncompressed records.
     bytes: Vec<u8>,
     /// The checksum of `bytes[HEADER_BYTES..crc_end]`.
     crc: u32,

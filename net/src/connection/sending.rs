@@ -26,7 +26,7 @@ const RELEASE_AFTER: Duration = Duration::from_millis(10);
 const MEMORY_CHECK: Duration = Duration::from_millis(100);
 /// Dropping a shorter response would gain little.
 const RELEASE_MIN_BYTES: usize = 32 << 10;
-/// What a response keeps, so that it learns when the socket has room. It is more than the runtime
+/// What a response keeps, so that it learns when the socket has space. It is more than the runtime
 /// would buffer.
 const PROBE_BYTES: usize = 8 << 10;
 /// The lowest limit of the unsent bytes in the kernel.

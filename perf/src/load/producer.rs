@@ -139,7 +139,7 @@ struct Sent {
 #[derive(Clone, Copy, PartialEq)]
 enum State {
     Collecting,
-    /// A request is ready. It is sent once the window has room, even after the end of the load.
+    /// A request is ready. It is sent once the window has space, even after the end of the load.
     Blocked,
     /// Nothing more is sent, and the last responses must arrive by this time.
     Draining {

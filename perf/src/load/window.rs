@@ -1,6 +1,6 @@
 //! When the requests of one producer may begin, and when those in flight were due.
 //!
-//! The unit of its schedule is a request. Without a rate, a request is due as soon as there is room
+//! The unit of its schedule is a request. Without a rate, a request is due as soon as there is space
 //! for it. It does no I/O.
 
 use std::collections::VecDeque;
@@ -34,7 +34,7 @@ impl Window {
         self.due_ns.len()
     }
 
-    /// Begins a request if one is due and has room, and returns when it was due.
+    /// Begins a request if one is due and has space, and returns when it was due.
     pub(crate) fn begin(&mut self, now_ns: u64) -> Option<u64> {
         let due_ns = self.next_due_ns(now_ns).filter(|due_ns| *due_ns <= now_ns)?;
         self.due_ns.push_back(due_ns);

@@ -58,8 +58,8 @@ fn bars(row: &Row, figure: &Figure, records: &[Record]) -> Vec<(Subject, Spread)
 
 fn panel(out: &mut String, (x, y): (usize, usize), figure: &Figure, bars: &[(Subject, Spread)]) {
     let largest = bars.iter().map(|(_, spread)| spread.max).fold(0.0, f64::max);
-    let room = (PANEL_WIDTH - LABEL_WIDTH - VALUE_WIDTH) as f64;
-    let length = |value: f64| if largest > 0.0 { value / largest * room } else { 0.0 };
+    let space = (PANEL_WIDTH - LABEL_WIDTH - VALUE_WIDTH) as f64;
+    let length = |value: f64| if largest > 0.0 { value / largest * space } else { 0.0 };
     let title = escaped(figure.title);
     let _ = writeln!(
         out,

@@ -133,8 +133,8 @@ impl Driver {
         let busy_bytes = self.load.archived_bytes + self.fetching * message_bytes;
         match ration {
             Ration::Unlimited => {
-                let has_room = busy_bytes < self.options.archived_in_flight_max_bytes;
-                (self.fetching == 0 || has_room).then_some(message_bytes)
+                let has_space = busy_bytes < self.options.archived_in_flight_max_bytes;
+                (self.fetching == 0 || has_space).then_some(message_bytes)
             }
             Ration::Window(bytes) => {
                 (busy_bytes < bytes && self.fetching < READS_MAX).then_some(message_bytes)

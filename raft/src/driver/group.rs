@@ -298,7 +298,7 @@ impl Group {
         if (waiting_bytes > 0 && is_full) || lacks_memory {
             return Err(ProposeError::TooMuchUncommitted);
         }
-        if is_data && !self.disk_has_room(length.into()) {
+        if is_data && !self.disk_has_space(length.into()) {
             return Err(ProposeError::DiskBehind);
         }
         let descriptor = Descriptor { length, ..proposal.descriptor };

@@ -47,7 +47,7 @@ pub trait Journal {
 pub(crate) struct WalJournal<'a>(pub &'a Wal);
 
 impl Journal for WalJournal<'_> {
-    /// Never refuses an entry for lack of room: its room was checked when it was proposed, and
+    /// Never refuses an entry for lack of space: its space was checked when it was proposed, and
     /// raft-rs cannot give it back.
     fn append(&mut self, record: RecordRef<'_>) -> Result<Placed, JournalError> {
         judged(self.0.append_reserved(record))

@@ -109,10 +109,10 @@ pub enum ProposeError {
     /// The entry does not fit into a record of the log.
     #[error("the entry is too large")]
     TooLarge,
-    /// The log has no room until checkpoints allow it to recycle files. Try again.
+    /// The log has no space until checkpoints allow it to recycle files. Try again.
     #[error("the write-ahead log has no room for data")]
     LogFull,
-    /// The payload does not fit into a record of the log, and the staging area has no room for it yet. Try again.
+    /// The payload does not fit into a record of the log, and the staging area has no space for it yet. Try again.
     #[error("the segment has no room for a long entry yet")]
     StagingFull,
     /// The group's disk has used up its part of the log. Try again.

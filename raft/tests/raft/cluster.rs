@@ -163,7 +163,7 @@ impl Staging for Shelf {
     }
 
     fn would_place(&self, entry: &Appending<'_>) -> bool {
-        // Some payloads are refused as if there were no room.
+        // Some payloads are refused as if there were no space.
         let now_ms = self.shard.now().saturating_since(rt::Instant::ZERO).as_millis();
         !entry.index.0.is_multiple_of(5) || now_ms % 64 < 16
     }
@@ -236,10 +236,10 @@ impl Archive for Kept {
             let mut model = model.borrow_mut();
             model.archives_read += 1;
             let archive = model.archives.entry(node).or_default();
-            let mut room_bytes = wanted.max_bytes;
+            let mut space_bytes = wanted.max_bytes;
             let fits = |entry: &&ArchivedEntry| {
-                let fits = entry.index == wanted.from || entry.payload.len() as u64 <= room_bytes;
-                room_bytes = room_bytes.saturating_sub(entry.payload.len() as u64);
+                let fits = entry.index == wanted.from || entry.payload.len() as u64 <= space_bytes;
+                space_bytes = space_bytes.saturating_sub(entry.payload.len() as u64);
                 fits
             };
             let range = archive.range(wanted.from..=wanted.last);

@@ -378,7 +378,7 @@ fn after_a_checkpoint_that_is_too_long_the_groups_continue() {
 }
 
 #[test]
-fn a_full_log_refuses_data_until_checkpoints_make_room() {
+fn a_full_log_refuses_data_until_checkpoints_make_space() {
     rt::sim::run(5, |shard| async move {
         let model: Rc<RefCell<Model>> = Rc::default();
         let node = Node::start(shard, model.clone(), small_log()).await;

@@ -84,7 +84,7 @@ impl Commits {
         self.disk.device.meter.note_commit(now, bytes, took);
         let waited = self.asked.take().map_or(Duration::ZERO, |asked| now - took - asked);
         self.disk.device.meter.note_commit_wait(waited, debt);
-        // From half on, the flush gets more of the disk the less room is left. Otherwise the WAL
+        // From half on, the flush gets more of the disk the less space is left. Otherwise the WAL
         // would fill, and stop all producers until a whole round has ended.
         let factor = (0.5 / (1.0 - debt) - 1.0).clamp(0.0, PAUSE_FACTOR_MAX);
         self.pause_until = now + took.mul_f64(factor).min(PAUSE_MAX);

@@ -70,7 +70,7 @@ impl Sockets {
 
     pub(super) fn collect(&self, taken: &mut Vec<Completion>) -> io::Result<()> {
         let mut events = [libc::epoll_event { events: 0, u64: 0 }; EVENTS_MAX];
-        // SAFETY: the array has room for this many events.
+        // SAFETY: the array has space for this many events.
         let count = unsafe { libc::epoll_wait(self.fd(), events.as_mut_ptr(), EVENTS_MAX as _, 0) };
         let count = checked(count)?;
         let watches = self.watches.borrow();

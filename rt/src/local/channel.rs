@@ -92,7 +92,7 @@ impl<T> Sender<T> {
         }
     }
 
-    /// Waits for room; senders are served in order.
+    /// Waits for space; senders are served in order.
     pub async fn send(&self, value: T) -> Result<(), Closed<T>> {
         let mut value = Some(value);
         let mut waiting = Waiting { shared: &self.shared, id: None };
@@ -134,7 +134,7 @@ impl<T> Drop for Waiting<'_, T> {
         let next = {
             let mut state = self.shared.borrow_mut();
             let left = state.waiting.leave(id);
-            // This sender was woken because there was room, but may not have used it. So the next
+            // This sender was woken because there was space, but may not have used it. So the next
             // one is woken.
             if !left && state.values.len() < state.capacity {
                 state.waiting.pop()
@@ -198,8 +198,8 @@ impl<T> Receiver<T> {
         let (value, waker) = {
             let mut state = self.shared.borrow_mut();
             let value = state.values.pop_front()?;
-            let room = state.values.len() < state.capacity;
-            (value, if room { state.waiting.pop() } else { None })
+            let has_space = state.values.len() < state.capacity;
+            (value, if has_space { state.waiting.pop() } else { None })
         };
         if let Some(waker) = waker {
             waker.wake();

@@ -116,8 +116,8 @@ impl Socket {
             };
             match mailbox.waiting.pop_front() {
                 Some((sender, datagram)) => {
-                    let room = buffer.capacity() - buffer.len();
-                    buffer.extend_from_slice(&datagram[..datagram.len().min(room)]);
+                    let space = buffer.capacity() - buffer.len();
+                    buffer.extend_from_slice(&datagram[..datagram.len().min(space)]);
                     Poll::Ready(Ok(sender))
                 }
                 None => {

@@ -350,7 +350,7 @@ impl Disk {
             return Err(code);
         }
         let missing = self.file(inode)?.cache.missing(position, len as u64);
-        self.find_room(missing)?;
+        self.require_space(missing)?;
         if let Some(WriteFailure::Sync(code)) = failure {
             self.apply_write(inode, position, &write.buf, false)?;
             let mark = self.sync_mark(inode);
@@ -362,7 +362,7 @@ impl Disk {
 
     /// Existing blocks can be written even if the disk is more than full: a power cut may restore
     /// files that were removed.
-    fn find_room(&self, missing_pages: u64) -> Outcome<()> {
+    fn require_space(&self, missing_pages: u64) -> Outcome<()> {
         let pages = self.allocated_pages + missing_pages;
         match missing_pages > 0 && pages * PAGE_BYTES > self.capacity_bytes {
             true => Err(libc::ENOSPC),
@@ -403,7 +403,7 @@ impl Disk {
 
     pub(super) fn write_now(&mut self, inode: u64, position: u64, bytes: &[u8]) -> Outcome<()> {
         let missing = self.file(inode)?.cache.missing(position, bytes.len() as u64);
-        self.find_room(missing)?;
+        self.require_space(missing)?;
         self.apply_write(inode, position, bytes, false)
     }
 
@@ -484,7 +484,7 @@ impl Disk {
 
     pub(super) fn allocate(&mut self, inode: u64, len: u64) -> Outcome<()> {
         let missing = self.file(inode)?.cache.missing(0, len);
-        self.find_room(missing)?;
+        self.require_space(missing)?;
         let file = self.file_mut(inode)?;
         file.cache.allocate(len);
         file.pending.push(Pending::Allocate(len));

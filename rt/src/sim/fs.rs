@@ -242,8 +242,8 @@ impl File {
         position: u64,
         most: usize,
     ) -> io::Result<Buf> {
-        let room = buf.capacity() - buf.len();
-        buf.extend_from_slice(&self.read_at(position, most.min(room)).await?);
+        let space = buf.capacity() - buf.len();
+        buf.extend_from_slice(&self.read_at(position, most.min(space)).await?);
         Ok(buf)
     }
 

@@ -166,13 +166,13 @@ impl Stream {
     }
 
     pub(crate) async fn read_into(&self, buffer: &mut BytesMut) -> io::Result<usize> {
-        let room = buffer.capacity() - buffer.len();
+        let space = buffer.capacity() - buffer.len();
         poll_fn(|context| {
             if !self.host.is_alive() {
                 return Poll::Pending;
             }
             let mut state = self.host.simulation().state.borrow_mut();
-            match state.net.read(self.conn, self.side, room) {
+            match state.net.read(self.conn, self.side, space) {
                 Read::Bytes(bytes) => {
                     buffer.extend_from_slice(&bytes);
                     self.host.note_transfer(bytes.len() as u64);
@@ -217,7 +217,7 @@ impl Stream {
                 match sent {
                     Err(code) => return Poll::Ready(Err(error(code))),
                     Ok((0, _)) => {
-                        state.net.wait_room(self.conn, self.side, context.waker());
+                        state.net.wait_for_space(self.conn, self.side, context.waker());
                         return Poll::Pending;
                     }
                     Ok((taken, later)) => {

@@ -83,7 +83,7 @@ pub(super) struct End {
     /// When the other side has last sent over a link. What it sends at one moment is one write.
     last_write: u64,
     reader: Option<Waker>,
-    /// The task of the other side that waits for room to send to this one.
+    /// The task of the other side that waits for space to send to this one.
     writer: Option<Waker>,
     hangup: Vec<Waker>,
 }
@@ -156,7 +156,7 @@ impl Network {
         id
     }
 
-    /// Sends the bytes of `part` for which there is room. Returns their number, 0 if the window is
+    /// Sends the bytes of `part` for which there is space. Returns their number, 0 if the window is
     /// full.
     pub(super) fn send(
         &mut self,
@@ -179,8 +179,8 @@ impl Network {
         let link = self.links.get_mut(&conn_state.direction(from));
         let window = link.as_ref().map_or(WINDOW_BYTES, |it| it.link.flight_max_bytes());
         let target = &mut conn_state.ends[to];
-        let room = window.saturating_sub(target.inbox_bytes + target.flight_bytes);
-        let mut take = part.len().min(room);
+        let space = window.saturating_sub(target.inbox_bytes + target.flight_bytes);
+        let mut take = part.len().min(space);
         if take == 0 {
             return Ok((0, None));
         }
@@ -196,8 +196,8 @@ impl Network {
         Ok((take, at.map(|at| Later { at, conn, to })))
     }
 
-    /// Registers the writer of side `from`, which waits for room.
-    pub(super) fn wait_room(&mut self, conn: ConnId, from: usize, waker: &Waker) {
+    /// Registers the writer of side `from`, which waits for space.
+    pub(super) fn wait_for_space(&mut self, conn: ConnId, from: usize, waker: &Waker) {
         if let Some(conn) = self.conns.get_mut(&conn) {
             conn.ends[1 - from].writer = Some(waker.clone());
         }

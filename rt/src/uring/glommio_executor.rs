@@ -17,12 +17,12 @@ use crate::linux::limits;
 const BUFFER_BYTES: usize = 64 << 10;
 const RING_ENTRIES: usize = 16;
 /// The locked memory that must be free: glommio's own minimum, and twice what it takes.
-const ROOM_BYTES: usize = 512 << 10;
+const SPACE_BYTES: usize = 512 << 10;
 
-/// Creates an executor for this thread, if the limit of locked memory has room for it. Call this
+/// Creates an executor for this thread, if the limit of locked memory has space for it. Call this
 /// after all shards have created their own rings, which need that memory more.
 pub(super) fn create() -> Option<LocalExecutor> {
-    // No other shard may take the room between the check and its use.
+    // No other shard may take the space between the check and its use.
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let builder = LocalExecutorBuilder::new(Placement::Unbound)
@@ -30,13 +30,13 @@ pub(super) fn create() -> Option<LocalExecutor> {
         .io_memory(BUFFER_BYTES)
         .ring_depth(RING_ENTRIES)
         .preempt_timer(Duration::from_secs(3600));
-    has_room().then(|| builder.make().ok())?
+    has_space().then(|| builder.make().ok())?
 }
 
-fn has_room() -> bool {
+fn has_space() -> bool {
     match limits::raise_locked_memory() {
         libc::RLIM_INFINITY => true,
-        bytes => bytes >= ROOM_BYTES as u64 && can_lock(ROOM_BYTES),
+        bytes => bytes >= SPACE_BYTES as u64 && can_lock(SPACE_BYTES),
     }
 }
 

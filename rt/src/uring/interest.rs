@@ -1,6 +1,6 @@
 //! The readiness of a socket, as the shard's reactor reports it.
 //!
-//! Sockets are polled once, edge-triggered: after a socket had nothing to read or no room to write,
+//! Sockets are polled once, edge-triggered: after a socket had nothing to read or no space to write,
 //! it is used again only when the kernel has reported a change. Used only on its shard's thread.
 
 use std::cell::{Cell, RefCell};

@@ -108,7 +108,7 @@ pub(crate) struct Accepted {
     peer: SocketAddr,
     local: SocketAddr,
     unread: Unread,
-    /// Deferred bytes for which the socket had no room.
+    /// Deferred bytes for which the socket had no space.
     deferred: Vec<u8>,
 }
 
@@ -381,14 +381,14 @@ pub(super) fn send(fd: RawFd, parts: &[impl AsRef<[u8]>]) -> io::Result<usize> {
 
 fn send_with(fd: RawFd, parts: &[impl AsRef<[u8]>], flags: libc::c_int) -> io::Result<usize> {
     let mut iov = [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 }; IOV_MAX];
-    let (mut count, mut room) = (0, SEND_BYTES_MAX);
+    let (mut count, mut space) = (0, SEND_BYTES_MAX);
     for part in parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()).take(IOV_MAX) {
-        let iov_len = part.len().min(room);
+        let iov_len = part.len().min(space);
         // sendmsg only reads through the pointer.
         iov[count] = libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len };
         count += 1;
-        room -= iov_len;
-        if room == 0 {
+        space -= iov_len;
+        if space == 0 {
             break;
         }
     }

@@ -84,7 +84,7 @@ impl Queues {
         self.queued.borrow_mut().push_front(entry);
     }
 
-    /// Fills the submission queue. Returns whether entries are left for which it had no room.
+    /// Fills the submission queue. Returns whether entries are left for which it had no space.
     ///
     /// # Safety
     /// The paths, buffers and descriptors of each entry must stay valid until its completion.

@@ -252,7 +252,7 @@ impl Tls {
         let mut arrived = self.arrived.take();
         arrived.reserve(match self.allowed_bytes.get() {
             Some(_) => READ_MIN_BYTES,
-            // Without room for the records' headers and tags, the last one would need another read.
+            // Without space for the records' headers and tags, the last one would need another read.
             None => (wanted_bytes + wanted_bytes / 256 + 64).clamp(READ_MIN_BYTES, CHUNK_MAX_BYTES),
         });
         if socket.read_into(&mut arrived).await? == 0 {

@@ -92,7 +92,7 @@ impl<F: AsyncFnMut(PartitionKey, Found) -> bool> Replay<'_, F> {
         }
         let mut objects =
             std::pin::pin!(read_ahead(store, wanted, self.depth, SegmentHead::decode));
-        while let Some(((key, entry), read, _room)) = objects.next().await {
+        while let Some(((key, entry), read, _permit)) = objects.next().await {
             self.hole(key, entry.base, &Error::Gap).await;
             match read {
                 Ok((head, body)) => {
@@ -121,7 +121,7 @@ impl<F: AsyncFnMut(PartitionKey, Found) -> bool> Replay<'_, F> {
         let mut objects =
             std::pin::pin!(read_ahead(self.store, wanted.collect(), self.depth, PackHead::decode));
         let mut lost: Option<(u64, Error)> = None;
-        while let Some((pack, read, _room)) =
+        while let Some((pack, read, _permit)) =
             objects.next().await.filter(|_| !self.cursors.is_empty())
         {
             let (head, body) = match read {
@@ -223,14 +223,14 @@ fn read_ahead<K: 'static, T: 'static>(
         let memory = memory.clone();
         async move { (label, object, memory.acquire(bytes.min(ahead_bytes)).await) }
     };
-    let start = move |(label, object, room): (K, Reference, Permit)| {
+    let start = move |(label, object, permit): (K, Reference, Permit)| {
         let own = store.clone();
         store.shard().spawn(async move {
             let read = match depth {
                 Depth::Heads => own.head(&object, decode).await.map(|head| (head, Bytes::new())),
                 Depth::Batches => own.whole(&object, decode).await,
             };
-            (label, read, room)
+            (label, read, permit)
         })
     };
     stream::iter(objects).then(reserve).map(start).buffered(AHEAD_OBJECTS)

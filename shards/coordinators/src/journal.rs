@@ -67,7 +67,7 @@ pub trait CoordinatorLog {
 
     /// Whether the log seems to accept records now. Records that no client waits for are written
     /// only then, because in the queue they would delay all responses.
-    fn has_room(&self) -> bool;
+    fn has_space(&self) -> bool;
 
     /// Whether offsets may be deleted for their age: this node's clock agrees with those of others.
     fn trusts_clock(&self) -> bool {
@@ -84,7 +84,7 @@ pub trait CoordinatorLog {
 /// Why an append failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AppendError {
-    /// Nothing was appended, because there is no room on disk or in memory. It may be tried again.
+    /// Nothing was appended, because there is no space on disk or in memory. It may be tried again.
     #[error("the log accepts no records at the moment: {0}")]
     Busy(String),
     /// Nothing was appended, and this batch will never be accepted.

@@ -105,8 +105,8 @@ pub(super) struct PartitionInner {
     pub newest_generation: Cell<u32>,
     /// Held while a log is made that is to take its place.
     pub succession: Semaphore,
-    /// The disk had no room for that log just now.
-    pub lacks_room: Cell<bool>,
+    /// The disk had no space for that log just now.
+    pub lacks_space: Cell<bool>,
     /// Held while files of a segment are created, extended, truncated or removed.
     pub files_turn: Semaphore,
     /// Held by readers, so that compaction replaces no segment under them.
@@ -122,10 +122,10 @@ pub(super) struct PartitionInner {
     pub settled: Cell<Offset>,
     /// The results of the syncs of its files.
     pub syncs: Syncs,
-    /// The segment file that has the room of the state.
-    pub room_file: RefCell<Option<Rc<StagingFile>>>,
+    /// The segment file that has the preallocation of the state.
+    pub preallocated_file: RefCell<Option<Rc<StagingFile>>>,
     /// Space for staging is being allocated.
-    pub making_room: Cell<bool>,
+    pub preallocating: Cell<bool>,
     /// The entry of which it was last asked whether it would be staged, and the time in milliseconds.
     pub asked: Cell<Option<(Index, i64)>>,
     /// Segments whose index was rebuilt by this process. If a read still fails, the segment is
@@ -251,11 +251,11 @@ impl PartitionLog {
             has_leftovers: Cell::new(true),
             newest_generation: Cell::new(identity.generation),
             succession: Semaphore::new(1),
-            lacks_room: Cell::new(false),
+            lacks_space: Cell::new(false),
             files_turn: Semaphore::new(1),
             syncs: Syncs::default(),
-            room_file: RefCell::default(),
-            making_room: Cell::new(false),
+            preallocated_file: RefCell::default(),
+            preallocating: Cell::new(false),
             asked: Cell::new(None),
             rebuilt: RefCell::default(),
             index_load: Semaphore::new(1),

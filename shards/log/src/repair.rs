@@ -220,7 +220,7 @@ impl LogSurvey {
             if let Ok(map) = read_map(&self.context, &self.identity, base).await? {
                 index = index.max(map.closed.map_or(map.first_index, |facts| facts.last_index));
             } else if last.is_some() && self.end_of(base, entry.len).await?.is_none() {
-                // Room for staged batches. The log has the records before it that no segment has.
+                // Space for staged batches. The log has the records before it that no segment has.
                 continue;
             }
             if last.is_none() {

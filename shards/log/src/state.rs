@@ -70,7 +70,7 @@ pub(super) struct Flushed {
 
 /// Allocated space for staging, up to a position in the newest segment.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct Preallocation {
     pub segment: Offset,
     pub upto: u64,
 }
@@ -95,7 +95,7 @@ pub(super) enum Source {
     Segment(SegmentPart),
     /// Within the log, but no segment covers it.
     Missing,
-    /// There are no more batches below the limit, or there is no room for them.
+    /// There are no more batches below the limit, or there is no space for them.
     End,
 }
 
@@ -173,8 +173,8 @@ pub(super) struct LogState {
     pub last_state_number: u64,
     /// The positions of batches that are not flushed.
     pub positions: BatchPositions,
-    /// The room for staging.
-    pub room: Option<Room>,
+    /// The preallocation for staging.
+    pub preallocation: Option<Preallocation>,
     /// Bytes from the end of the written blocks to the end of the tail.
     pub unwritten_bytes: u64,
     /// Wall clock at the last commit: the age of batches without timestamps.
@@ -208,7 +208,7 @@ impl LogState {
             outdated_state: None,
             last_state_number: 0,
             positions: BatchPositions::new(before),
-            room: None,
+            preallocation: None,
             unwritten_bytes: 0,
             last_commit_ms: now_ms,
         }
@@ -434,8 +434,10 @@ impl LogState {
         }
         // No later segment begins below the next batch, so none of these names is used again.
         let begun = self.positions.retired(to.index, to.next_offset);
-        let room = self.room.take_if(|room| room.segment < to.next_offset);
-        let segments = begun.into_iter().chain(room.map(|room| room.segment));
+        let preallocation =
+            self.preallocation.take_if(|preallocation| preallocation.segment < to.next_offset);
+        let segments =
+            begun.into_iter().chain(preallocation.map(|preallocation| preallocation.segment));
         for segment in segments.filter(|segment| *segment < to.next_offset) {
             if !self.obsolete.contains(&segment) {
                 self.obsolete.push(segment);
@@ -525,14 +527,20 @@ impl LogState {
         assert!(from > self.last_index, "committed entries stay");
         let end = self.next_offset;
         let staged = self.positions.truncated(from, self.last_index, end);
-        let room = self.room.take_if(|room| room.segment >= end).map(|room| room.segment);
-        staged.into_iter().filter(|segment| *segment >= end).chain(room).collect()
+        let preallocation = self
+            .preallocation
+            .take_if(|preallocation| preallocation.segment >= end)
+            .map(|preallocation| preallocation.segment);
+        staged.into_iter().filter(|segment| *segment >= end).chain(preallocation).collect()
     }
 
     /// Whether the file of this segment is in use, although no checkpoint names it yet.
     pub(crate) fn stages_into(&self, segment: Offset) -> bool {
-        let room = self.room.as_ref().is_some_and(|room| room.segment == segment);
-        room || self.positions.names(segment)
+        let preallocation = self
+            .preallocation
+            .as_ref()
+            .is_some_and(|preallocation| preallocation.segment == segment);
+        preallocation || self.positions.names(segment)
     }
 
     /// Batches are staged after all written blocks, and so after all readable data.

@@ -28,10 +28,10 @@ use crate::store::debt::late_debt;
 pub const CHUNK_BYTES: u64 = 512 << 10;
 /// The most of them that is sent at once.
 pub const CHUNK_MAX_BYTES: u64 = 8 << 20;
-/// The pause after a failed copy, and after one for which the disk had no room. The leader repeats its
+/// The pause after a failed copy, and after one for which the disk had no space. The leader repeats its
 /// offer as soon as it hears of the failure.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
-const NO_ROOM_PAUSE: Duration = Duration::from_secs(10);
+const NO_SPACE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Asks the other replica for [`PartitionLog::read_old`], with an offset and the bytes to skip.
 pub type OldBatches<'a> = &'a dyn Fn(Offset, usize) -> Local<'static, Result<Bytes, String>>;
@@ -145,17 +145,17 @@ impl PartitionLog {
     ) -> Result<(PartitionLog, Bytes), ReadError> {
         let made = self.make_successor(beginning, term, producers, old, limits).await;
         if let Err(ReadError::Io(error)) = &made {
-            self.inner.lacks_room.set(is_full(error));
-            let pause = if is_full(error) { NO_ROOM_PAUSE } else { FAILED_PAUSE };
+            self.inner.lacks_space.set(is_full(error));
+            let pause = if is_full(error) { NO_SPACE_PAUSE } else { FAILED_PAUSE };
             self.inner.context.shard.sleep(pause).await;
-            self.inner.lacks_room.set(false);
+            self.inner.lacks_space.set(false);
         }
         made
     }
 
-    /// Whether this replica cannot catch up, because its disk has no room for [`PartitionLog::succeed`].
-    pub fn lacks_room(&self) -> bool {
-        self.inner.lacks_room.get()
+    /// Whether this replica cannot catch up, because its disk has no space for [`PartitionLog::succeed`].
+    pub fn lacks_space(&self) -> bool {
+        self.inner.lacks_space.get()
     }
 
     async fn make_successor(
@@ -212,7 +212,7 @@ impl PartitionLog {
         let context = &self.inner.context;
         let mut space = Space::new(&self.inner, limits.free_bytes_min);
         if beginning.old_bytes > 0 && space.usable_bytes().await < beginning.old_bytes {
-            return Err(no_room(beginning));
+            return Err(no_space(beginning));
         }
         let (next, end) = (beginning.log_start, beginning.offset);
         // Even if there are none: a later segment swap would have removed aborted transactions from the producers.
@@ -231,7 +231,7 @@ impl PartitionLog {
                     return Err(io::Error::other(what).into());
                 }
                 if !space.take(fitting.bytes.len() as u64).await {
-                    return Err(no_room(beginning));
+                    return Err(no_space(beginning));
                 }
                 writer.append(&fitting).await?;
                 pace.after(fitting.bytes.len() as u64).await;
@@ -286,7 +286,7 @@ impl PartitionLog {
     }
 }
 
-fn no_room(beginning: &Beginning) -> ReadError {
+fn no_space(beginning: &Beginning) -> ReadError {
     let text = format!(
         "the copy of the compacted log needs {} free bytes besides disk_reserve_bytes; free some \
          space, or move this replica to another node",

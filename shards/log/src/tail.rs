@@ -13,7 +13,7 @@ use crate::partition::PartitionInner;
 use crate::store::slabs::CacheBudget;
 use crate::types::Offset;
 
-/// The memory of a batch without its bytes: its place in a queue, that queue's spare room, and
+/// The memory of a batch without its bytes: its place in a queue, that queue's spare capacity, and
 /// its header in the frame.
 const BATCH_OVERHEAD_BYTES: u64 = 320;
 /// The size without growth. Chunks hold the same records with less bookkeeping.

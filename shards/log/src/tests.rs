@@ -96,7 +96,7 @@ impl EntryReader for FakeWal {
 /// Entries that the producers' state of these tests is about: as if each were a batch of the producer
 /// that had been silent for longest.
 const REMEMBERED: u64 = 100;
-/// What the state says of each: its index, and this in all. A checkpoint has room for 51, so that
+/// What the state says of each: its index, and this in all. A checkpoint has space for 51, so that
 /// each incarnation of `power.rs` writes to state files.
 const REMEMBERED_BYTES: usize = 160;
 
@@ -360,7 +360,7 @@ impl Partition {
         bytes
     }
 
-    /// Appends batches one after the other, long ones staged if there is room; takes all after the
+    /// Appends batches one after the other, long ones staged if there is space; takes all after the
     /// first `kept` back again; commits the others together when all are durable. Returns how many
     /// were staged. With `hasty` the WAL does not wait for what its pointers name.
     pub(crate) async fn pipeline(

@@ -12,7 +12,7 @@ use crate::{
 
 const TOPIC_BYTES: usize = 1024;
 const PARTITION_BYTES: usize = 192;
-/// For a user, a quota, an ACL, and the first configuration of a resource. A map takes room for several entries at once.
+/// For a user, a quota, an ACL, and the first configuration of a resource. A map takes space for several entries at once.
 const THING_BYTES: usize = 768;
 const CONFIG_BYTES: usize = 128;
 /// With its name, and the reason for a stop.

@@ -46,7 +46,7 @@ const EPOCHS_AHEAD: u64 = 8;
 /// not notice that a topic was created again.
 const FIRST_TERM_MAX: Term = Term(1 << 30);
 
-/// More groups, replicas and blocks of producer ids than a log has room for commands that give them out.
+/// More groups, replicas and blocks of producer ids than a log has space for commands that give them out.
 const SKIPPED_NUMBERS: u64 = 1 << 32;
 
 /// The complete state of `__meta`, and the image of it that is published.

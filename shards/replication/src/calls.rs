@@ -195,7 +195,7 @@ impl Network {
         let request = Request { id, timeout_ms, kind, body }.encode();
         let frame = QueuedFrame::new(Kind::Request, request, Sender::Call(id));
         let exchange = async {
-            link.outbox().push_when_room(frame).await;
+            link.outbox().push_when_space_is_free(frame).await;
             reply.await
         };
         match net.shard.timeout(left, exchange).await {

@@ -106,7 +106,7 @@ impl InboundConnections {
         self.next.get()
     }
 
-    fn has_room(&self, purpose: Purpose, connections_max: usize) -> bool {
+    fn has_space(&self, purpose: Purpose, connections_max: usize) -> bool {
         let all = self.all.borrow();
         let founders = all.range((Purpose::Founding, NodeId(0), 0)..);
         let founders = founders.take_while(|((purpose, ..), _)| *purpose == Purpose::Founding);
@@ -142,9 +142,9 @@ impl Inner {
         let verdict = verdict.and_then(|version| {
             self.check_other(&hello.identity, hello.incarnation).map(|()| version)
         });
-        let has_room = self.inbound.has_room(hello.purpose, self.config.limits.connections_max);
+        let has_space = self.inbound.has_space(hello.purpose, self.config.limits.connections_max);
         let version = match verdict {
-            Ok(version) if has_room => version,
+            Ok(version) if has_space => version,
             Ok(_) => return self.refuse(wire, &hello, Refusal::Busy),
             Err(refusal) => return self.refuse(wire, &hello, refusal),
         };
@@ -412,7 +412,9 @@ impl InboundSink<'_> {
                 Err(rt::Elapsed) => (Status::Late, Bytes::new()),
             };
             let response = Response { id, status, body }.encode();
-            outbox.push_when_room(QueuedFrame::new(Kind::Response, response, Sender::Nobody)).await;
+            outbox
+                .push_when_space_is_free(QueuedFrame::new(Kind::Response, response, Sender::Nobody))
+                .await;
             drop(running);
         };
         self.spawn(reply);

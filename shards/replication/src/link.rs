@@ -48,7 +48,7 @@ pub(crate) struct Link {
 
 struct HeldAppend {
     outgoing: Outgoing,
-    /// The room that is reserved for it in the outbox.
+    /// The space that is reserved for it in the outbox.
     bytes: usize,
 }
 
@@ -144,7 +144,7 @@ impl Link {
         self.calls.fail_sent();
     }
 
-    /// Queues an append behind all earlier ones of its group; drops it if there is no room.
+    /// Queues an append behind all earlier ones of its group; drops it if there is no space.
     pub(crate) fn append(self: &Rc<Link>, net: &Rc<Inner>, outgoing: Outgoing) {
         let group = outgoing.from.group;
         let bytes = size_bytes(&outgoing);
@@ -163,7 +163,7 @@ impl Link {
         net.shard.spawn(reading).detach();
     }
 
-    /// Queues an append, unless it would overtake an earlier one of its group or there is no room.
+    /// Queues an append, unless it would overtake an earlier one of its group or there is no space.
     pub(crate) fn append_at_once(&self, append: RaftMessage<'_>) -> bool {
         let bytes = raft_frame::size_bytes(append.message, append.payload_bytes());
         let is_queued = !self.held.borrow().contains_key(&append.group) && self.outbox.admit(bytes);

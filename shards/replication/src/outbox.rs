@@ -1,6 +1,6 @@
 //! The frames that wait to be written to one connection: an ordered queue with a limit in bytes.
 //!
-//! Invariant: `held_bytes` is the sum of all frames in the queue and of those that have room
+//! Invariant: `held_bytes` is the sum of all frames in the queue and of those that have space
 //! reserved but are not queued yet, because their payload is still being read. A frame that does
 //! not fit is refused at once: to Raft, a slow connection is one that loses messages, and it sends
 //! them again. Belongs to one shard.
@@ -30,7 +30,7 @@ pub(crate) enum Sender {
 pub(crate) struct QueuedFrame {
     pub(crate) kind: Kind,
     pub(crate) body: Vec<Bytes>,
-    /// The room that is reserved for it.
+    /// The space that is reserved for it.
     pub(crate) bytes: usize,
     /// One for each of its messages.
     pub(crate) senders: Vec<Sender>,
@@ -70,7 +70,7 @@ impl Outbox {
         }
     }
 
-    /// Reserves room for this many bytes. A message that is longer than the whole queue is accepted
+    /// Reserves space for this many bytes. A message that is longer than the whole queue is accepted
     /// if the queue is empty.
     pub(crate) fn admit(&self, bytes: usize) -> bool {
         let held = self.held_bytes.get();
@@ -81,7 +81,7 @@ impl Outbox {
         fits
     }
 
-    /// Releases the room that [`Outbox::admit`] has reserved, for a message that will not be
+    /// Releases the space that [`Outbox::admit`] has reserved, for a message that will not be
     /// queued.
     pub(crate) fn release(&self, bytes: usize) {
         let held = self.held_bytes.get();
@@ -89,7 +89,7 @@ impl Outbox {
         self.emptied.notify_all();
     }
 
-    /// Queues a frame for which room was reserved.
+    /// Queues a frame for which space was reserved.
     fn join(&self, frame: QueuedFrame) {
         self.close_frame();
         self.queue.borrow_mut().push_back(frame);
@@ -98,7 +98,7 @@ impl Outbox {
 
     /// Queues a Raft message for which `bytes` were reserved.
     pub(crate) fn join_raft(&self, message: RaftMessage<'_>, bytes: usize, sender: Sender) {
-        if !self.open.borrow().has_room(bytes) {
+        if !self.open.borrow().has_space(bytes) {
             self.close_frame();
         }
         let mut open = self.open.borrow_mut();
@@ -115,7 +115,7 @@ impl Outbox {
         }
     }
 
-    /// Queues a frame, or returns it if there is no room.
+    /// Queues a frame, or returns it if there is no space.
     pub(crate) fn push(&self, frame: QueuedFrame) -> Result<(), QueuedFrame> {
         if !self.admit(frame.bytes) {
             return Err(frame);
@@ -124,8 +124,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// Queues a frame as soon as there is room.
-    pub(crate) async fn push_when_room(&self, frame: QueuedFrame) {
+    /// Queues a frame as soon as there is space.
+    pub(crate) async fn push_when_space_is_free(&self, frame: QueuedFrame) {
         loop {
             let emptied = self.emptied.notified();
             if self.admit(frame.bytes) {

@@ -22,7 +22,7 @@ pub(crate) struct RaftFrame {
     /// The bytes that follow `body`.
     copied: BytesMut,
     head: Vec<u8>,
-    /// The room that is reserved for the messages.
+    /// The space that is reserved for the messages.
     bytes: usize,
     senders: Vec<Sender>,
 }
@@ -52,7 +52,7 @@ impl RaftFrame {
         self.senders.is_empty()
     }
 
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    pub(crate) fn has_space(&self, bytes: usize) -> bool {
         self.bytes + bytes <= FULL_BYTES
     }
 

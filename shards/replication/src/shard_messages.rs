@@ -103,7 +103,7 @@ pub(crate) struct ShardQueues {
 struct ShardQueue {
     sender: rt::Sender<ShardMessage>,
     waiting: RefCell<VecDeque<ShardMessage>>,
-    /// The pump waits until the channel has room for a message.
+    /// The pump waits until the channel has space for a message.
     is_sending: Cell<bool>,
     filled: Notify,
 }
@@ -150,7 +150,7 @@ impl ShardQueues {
         }
     }
 
-    /// Sends the messages for which a channel had no room, as long as the shard runs.
+    /// Sends the messages for which a channel had no space, as long as the shard runs.
     pub(crate) async fn pump(all: Rc<ShardQueues>, to: ShardId) {
         let queue = &all.queues[usize::from(to.0)];
         loop {

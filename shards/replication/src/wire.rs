@@ -209,10 +209,10 @@ impl Reader {
     fn grow(&mut self, whole: usize) {
         let have = self.buffer.len();
         let missing = whole.saturating_sub(have);
-        let room = missing.min(self.longest_bytes.max(READ_BYTES).max(have)).max(1);
-        if self.buffer.capacity() - have < room {
+        let space = missing.min(self.longest_bytes.max(READ_BYTES).max(have)).max(1);
+        if self.buffer.capacity() - have < space {
             let busy_bytes = self.longest_bytes.saturating_mul(BUSY_FRAMES);
-            self.buffer.reserve(room.max(busy_bytes.clamp(READ_BYTES, BUSY_READ_BYTES)));
+            self.buffer.reserve(space.max(busy_bytes.clamp(READ_BYTES, BUSY_READ_BYTES)));
         }
     }
 }

@@ -138,13 +138,13 @@ pub trait Admin {
     fn is_alive(&self, node: NodeId) -> bool;
 
     /// Whether a broker has enough free disk space to be preferred for new partitions.
-    fn has_room(&self, _node: NodeId) -> bool {
+    fn has_space(&self, _node: NodeId) -> bool {
         true
     }
 
     /// Whether new partitions use a broker only if there are too few others.
     fn is_avoided(&self, node: NodeId) -> bool {
-        !self.has_room(node)
+        !self.has_space(node)
     }
 
     /// Whether Metadata lists a registered broker. It does for a while after the broker has gone.

@@ -182,8 +182,8 @@ impl Admin for Broker {
         self.cluster().accepts_clients(node)
     }
 
-    fn has_room(&self, node: NodeId) -> bool {
-        self.nodes().has_room(node, crate::shard::disks::room::Margin::Preferred)
+    fn has_space(&self, node: NodeId) -> bool {
+        self.nodes().has_space(node, crate::shard::disks::headroom::Margin::Preferred)
     }
 
     fn is_avoided(&self, node: NodeId) -> bool {

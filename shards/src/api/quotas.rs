@@ -146,8 +146,8 @@ impl Quota {
             buckets.all.retain(|_, bucket| bucket.used_at(now) > 0.0);
             buckets.sweep_at = Some(now + SWEEP_EVERY);
         }
-        let has_room = buckets.all.len() < BUCKETS_MAX || buckets.all.contains_key(&self.key);
-        let key = if has_room { self.key.clone() } else { (QuotaEntity::default(), self.key.1) };
+        let has_space = buckets.all.len() < BUCKETS_MAX || buckets.all.contains_key(&self.key);
+        let key = if has_space { self.key.clone() } else { (QuotaEntity::default(), self.key.1) };
         let bucket = buckets.all.entry(key).or_insert(Bucket { used: 0.0, at: now, per_second });
         let debt_ms = |used: f64| ((used - self.burst()) / per_second * 1e3).max(0.0) as i32;
         let used = bucket.used_at(now);

@@ -45,7 +45,7 @@ impl HttpPort {
         HttpPort { shard: shard.clone(), name, regular, reserve, log: RefusalLog::default() }
     }
 
-    /// Finds room for a new connection, and runs `serve` with a wrapper around `service`.
+    /// Finds space for a new connection, and runs `serve` with a wrapper around `service`.
     pub(super) async fn admit(
         &mut self,
         peer: IpAddr,
@@ -53,10 +53,10 @@ impl HttpPort {
         serve: impl FnOnce(Rc<dyn Service>) -> LocalFuture<()>,
     ) {
         let is_reserve = loop {
-            if self.regular.make_room(self.shard.now()) {
+            if self.regular.make_space(self.shard.now()) {
                 break false;
             }
-            if self.reserve.make_room(self.shard.now()) {
+            if self.reserve.make_space(self.shard.now()) {
                 break true;
             }
             self.shard.sleep(FULL_PAUSE).await;
@@ -86,7 +86,7 @@ struct Pool {
 
 impl Pool {
     /// Returns whether one more connection fits, after closing an idle one if necessary.
-    fn make_room(&mut self, now: Instant) -> bool {
+    fn make_space(&mut self, now: Instant) -> bool {
         if self.connections.len() >= self.max {
             self.connections.retain(|(_, task)| !task.is_finished());
         }

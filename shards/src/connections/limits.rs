@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_refuses_and_a_connection_that_goes_makes_room() {
+    fn each_limit_refuses_and_a_connection_that_goes_makes_space() {
         let (connections, limits) = (ConnectionCounts::new(2), limits(3, 2));
         let first = connections.admit(HERE, address(1), &limits).expect("the first");
         let _second = connections.admit(HERE, address(1), &limits).expect("the second");

@@ -160,7 +160,7 @@ pub(crate) async fn read_in_turn(
     found
 }
 
-/// As [`read`], for partitions that have records on disk. As many as have room are read at once.
+/// As [`read`], for partitions that have records on disk. As many as have space are read at once.
 pub(crate) async fn read_together(
     find: FindPartition<'_>,
     mut items: &[Item],

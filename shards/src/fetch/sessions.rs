@@ -73,7 +73,7 @@ pub(crate) type Asked = (TopicKey, i32, Ask);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionError(pub ErrorCode);
 
-/// The partitions to read for one request, in the order in which they get room in the response.
+/// The partitions to read for one request, in the order in which they get space in the response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
     /// The session id for the response; 0 without one.
@@ -116,7 +116,7 @@ struct Session {
 struct Entry {
     ask: Ask,
     last: LastResponse,
-    /// Lower ones get room first. A partition that returns data goes to the end.
+    /// Lower ones get space first. A partition that returns data goes to the end.
     turn: u64,
 }
 
@@ -310,7 +310,7 @@ impl Sessions {
         if asks.is_empty() || asks.len() > PARTITIONS_MAX || !self.has_memory(bytes, now) {
             return full(0, asks);
         }
-        let Some(loan) = self.make_room(now) else { return full(0, asks) };
+        let Some(loan) = self.make_space(now) else { return full(0, asks) };
         let mut id = (random as i32) & i32::MAX;
         while id == 0 || self.sessions.contains_key(&id) {
             id = id.wrapping_add(1) & i32::MAX;
@@ -384,7 +384,7 @@ impl Sessions {
 
     /// Finds a slot: one of the shard's own, that of the session that was unused for longest if it
     /// is old enough to go, or a borrowed one.
-    fn make_room(&mut self, now: Instant) -> Option<Loan> {
+    fn make_space(&mut self, now: Instant) -> Option<Loan> {
         if self.sessions.values().filter(|session| session.loan.amount() == 0).count()
             < self.slots_max
         {

@@ -2,7 +2,7 @@
 //!
 //! The response is filled in the order of the request. So only the first partitions, whose own limits
 //! add up to that of the response, read from the cache. The others give what is in their tail. Those
-//! that still have to give records follow in *waves*, which may use the disk, for as long as room is
+//! that still have to give records follow in *waves*, which may use the disk, for as long as space is
 //! left. Pure; on the connection's shard.
 
 use super::{FetchedPartition, Item};
@@ -23,19 +23,19 @@ impl Waves {
 
     /// What all waves can give, apart from one longer batch. `None` if no wave is needed.
     pub(crate) fn most_bytes(&self, found: &[FetchedPartition]) -> Option<usize> {
-        Some(self.room(found)?.min(self.rest.iter().map(Item::asked_bytes).sum()))
+        Some(self.remaining_bytes(found)?.min(self.rest.iter().map(Item::asked_bytes).sum()))
     }
 
-    fn room(&self, found: &[FetchedPartition]) -> Option<usize> {
+    fn remaining_bytes(&self, found: &[FetchedPartition]) -> Option<usize> {
         let before = &found[..self.rest.first()?.slot];
         let bytes: usize = before.iter().map(FetchedPartition::bytes).sum();
         // Less than a sixteenth is not worth another wave.
         (bytes == 0 || bytes < self.max_bytes - self.max_bytes / 16).then(|| self.max_bytes - bytes)
     }
 
-    /// The partitions to read next, and the room for them. `found` has the results so far.
+    /// The partitions to read next, and the space for them. `found` has the results so far.
     pub(crate) fn next(&mut self, found: &[FetchedPartition]) -> Option<(Vec<Item>, usize)> {
-        let left = self.room(found)?;
+        let left = self.remaining_bytes(found)?;
         // Partitions that give little would otherwise need many waves.
         let hope = 2_usize.saturating_pow(self.count / 2);
         self.count += 1;

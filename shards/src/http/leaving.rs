@@ -56,10 +56,10 @@ fn obstacle(
         let is_free = able.iter().any(|new| !wanted.contains(new));
         let needs = "has no other node to go to: start one that is down, free space on a full disk, lift a \
                      cordon, or add a node";
-        let no_room = broker.nodes().rooms().unplaced(node, broker.shard().now()).map(|_| {
+        let no_space = broker.nodes().headrooms().unplaced(node, broker.shard().now()).map(|_| {
             "does not fit on another node: enlarge a disk, shorten its retention, or add a node"
         });
-        return (!is_free).then_some(needs).or(no_room).map(str::to_owned);
+        return (!is_free).then_some(needs).or(no_space).map(str::to_owned);
     }
     let down = wanted.iter().find(|new| !broker.nodes().is_alive(**new))?;
     Some(format!("is to be on node {down}, which cannot be reached: start it"))

@@ -135,7 +135,7 @@ async fn confirm_factor(
     Ok(())
 }
 
-/// The bytes of the partitions that have a leader, and the room for them.
+/// The bytes of the partitions that have a leader, and the space for them.
 async fn measure(broker: &Broker, image: &Image) -> (BTreeMap<GroupId, Load>, Budget) {
     let groups: Vec<GroupId> =
         image.topics().flat_map(|it| &it.partitions).map(|it| it.group).collect();

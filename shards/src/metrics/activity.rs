@@ -19,7 +19,7 @@ const KEPT_MS: i64 = 24 * 3_600_000;
 const ROWS_MAX: usize = 4096;
 /// A full table drops this many rows at once, so that few requests pay for choosing them.
 const ROWS_DROPPED: usize = ROWS_MAX / 8;
-/// After that, only a denial or a throttle makes room again within this time.
+/// After that, only a denial or a throttle makes space again within this time.
 const DROPPING_PAUSE_MS: i64 = 10_000;
 /// Of one row.
 pub(crate) const DENIALS_MAX: usize = 16;
@@ -141,7 +141,7 @@ pub(crate) fn sample(
     let (names, now_ms) = (Names::of(context), shard.wall_ms());
     with_table(shard, |table| {
         let may_drop = table.dropped_ms.is_none_or(|ms| (now_ms - ms).abs() >= DROPPING_PAUSE_MS);
-        if may_drop || table.has_room_for(&names) {
+        if may_drop || table.has_space_for(&names) {
             change(table.row(names, now_ms), now_ms);
         }
     });
@@ -193,13 +193,13 @@ impl Table {
         self.since_ms = self.since_ms.max(oldest_ms);
     }
 
-    fn has_room_for(&self, names: &Names) -> bool {
+    fn has_space_for(&self, names: &Names) -> bool {
         self.rows.len() < ROWS_MAX || self.rows.contains_key(names)
     }
 
     fn row(&mut self, names: Names, now_ms: i64) -> &mut Row {
-        if !self.has_room_for(&names) {
-            self.make_room(now_ms);
+        if !self.has_space_for(&names) {
+            self.make_space(now_ms);
         }
         let row = self.rows.entry(names).or_default();
         row.last_ms = now_ms;
@@ -207,7 +207,7 @@ impl Table {
     }
 
     /// Users keep their rows round-robin, and so do the addresses of a user. Each keeps its newest.
-    fn make_room(&mut self, now_ms: i64) {
+    fn make_space(&mut self, now_ms: i64) {
         self.expire(now_ms);
         if self.rows.len() <= ROWS_MAX - ROWS_DROPPED {
             return;

@@ -26,7 +26,7 @@ const OLD_TRANSACTION_SECONDS: u64 = 60;
 #[derive(Default)]
 pub(super) struct Partitions {
     /// For how many more there are series.
-    room: u64,
+    remaining: u64,
     omitted: usize,
     troubled: usize,
     led: usize,
@@ -39,11 +39,11 @@ impl Partitions {
     pub(crate) fn begin(broker: &Broker, samples: &mut Samples, detail: Detail) -> Partitions {
         let (shard, shards) = (broker.shard().id().0, u64::from(broker.shard().count()));
         let share = |series: u64| (series / SERIES_EACH + u64::from(shard)) / shards;
-        let room = match detail {
+        let remaining = match detail {
             Detail::Partitions => broker.options().partition_series_max.map_or(u64::MAX, share),
             Detail::Topics => 0,
         };
-        let mut all = Partitions { room, ..Partitions::default() };
+        let mut all = Partitions { remaining, ..Partitions::default() };
         if broker.shard().id() == META_SHARD {
             let labels = Labels::of(&[("topic", "__meta"), ("partition", "0")]);
             // It has a replica on each node.
@@ -54,7 +54,7 @@ impl Partitions {
         }
         for fault in broker.partition_table().faults(&broker.image()).iter().filter(|f| f.offline) {
             all.corrupt += 1;
-            if all.room > 0 || all.shows_trouble() {
+            if all.remaining > 0 || all.shows_trouble() {
                 corrupt(samples, &labels_of(&fault.topic, fault.partition), true);
             }
         }
@@ -71,8 +71,8 @@ impl Partitions {
         let is_corrupt = partition.unreadable().is_some();
         self.corrupt += usize::from(is_corrupt);
         let age = partition.oldest_transaction_age();
-        let is_shown = self.room > 0;
-        self.room = self.room.saturating_sub(1);
+        let is_shown = self.remaining > 0;
+        self.remaining = self.remaining.saturating_sub(1);
         self.omitted += usize::from(!is_shown);
         let is_troubled =
             is_corrupt || age.is_some_and(|it| it.as_secs() >= OLD_TRANSACTION_SECONDS);

@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const TOPIC_CLIENTS_MAX: usize = 20;
 const CLIENTS_MAX: usize = 1000;
 const NAME_MAX_CHARS: usize = 128;
-/// A row that has not changed for this long makes room.
+/// A row that has not changed for this long makes space.
 const KEPT_MS: i64 = 24 * 3_600_000;
 /// The name of the sum of all clients without a row.
 const OTHER: &str = "(other)";
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_beyond_the_limits_are_summed_until_rows_make_room() {
+    fn clients_beyond_the_limits_are_summed_until_rows_make_space() {
         let mut table = Table::default();
         for (number, client) in (0..60).flat_map(|number| (0..30).map(move |it| (number, it))) {
             table.row(topic(number), (String::new(), client.to_string())).invalid_records += 1;

@@ -9,7 +9,7 @@ use metadata::{NodeId, META_GROUP};
 use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
 use wal::{GroupId, ReplicaId};
 
-use crate::shard::disks::room::{self, Room};
+use crate::shard::disks::headroom::{self, Headroom};
 use crate::shard::leaders::announcements::LEADERS;
 use crate::shard::leaders::drain::DRAINING;
 use crate::shard::leaders::failover;
@@ -47,7 +47,7 @@ struct NodeHealth {
     /// The delay class of its disks (`slow.rs`).
     delay: u8,
     /// None until it is measured.
-    room: Option<Room>,
+    headroom: Option<Headroom>,
 }
 
 impl Wire for NodeHealth {
@@ -57,7 +57,7 @@ impl Wire for NodeHealth {
         self.batch_max_bytes.encode(out);
         self.is_slow.encode(out);
         self.delay.encode(out);
-        Trailing(self.room).encode(out);
+        Trailing(self.headroom).encode(out);
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
@@ -67,7 +67,7 @@ impl Wire for NodeHealth {
             batch_max_bytes: reader.read()?,
             is_slow: reader.read::<u8>()? == 1,
             delay: reader.read()?,
-            room: reader.read::<Trailing<Room>>()?.0,
+            headroom: reader.read::<Trailing<Headroom>>()?.0,
         })
     }
 }
@@ -103,8 +103,8 @@ impl NodeRequests {
             broker.groups().note_overload();
         } else if DRAINING.accept(number, body)?.is_some() {
             broker.nodes().departures().note_draining(node, broker.shard().now());
-        } else if let Ok(Some(unplaced)) = room::UNPLACED.accept(number, body) {
-            room::note_unplaced(broker, unplaced);
+        } else if let Ok(Some(unplaced)) = headroom::UNPLACED.accept(number, body) {
+            headroom::note_unplaced(broker, unplaced);
         } else if let Ok(Some(stale)) = stale_names::STALE_NAME.accept(number, body) {
             stale_names::note(broker, stale);
         }
@@ -115,7 +115,7 @@ impl NodeRequests {
         let nodes = self.broker.nodes();
         nodes.note_full(node, health.is_full);
         nodes.slow_disks().note(node, health.is_slow, health.delay);
-        nodes.rooms().note(node, health.room);
+        nodes.headrooms().note(node, health.headroom);
         nodes.note_clock(
             self.broker.shard(),
             node,
@@ -216,7 +216,8 @@ pub(super) async fn tell_leaders(broker: Broker) {
             digest_at = now + digest_after;
             digest_after = (2 * digest_after).min(DIGEST_INTERVAL_MAX);
         }
-        let measures = (nodes.slow_disks().delay_of(nodes.own()), nodes.rooms().of(nodes.own()));
+        let measures =
+            (nodes.slow_disks().delay_of(nodes.own()), nodes.headrooms().of(nodes.own()));
         if due || disks != told_disks || measures != told_measures {
             (told_disks, told_measures) = (disks, measures);
             HEALTH.broadcast(&membership.network, &own_health(&broker, disks, measures));
@@ -239,11 +240,11 @@ pub(super) async fn tell_leaders(broker: Broker) {
 fn own_health(
     broker: &Broker,
     [is_full, is_slow]: [bool; 2],
-    (delay, room): (u8, Option<Room>),
+    (delay, headroom): (u8, Option<Headroom>),
 ) -> NodeHealth {
     let wall_ms = broker.shard().wall_ms().max(0) as u64;
     let batch_max_bytes = broker.own_batch_max_bytes();
-    NodeHealth { is_full, wall_ms, batch_max_bytes, is_slow, delay, room }
+    NodeHealth { is_full, wall_ms, batch_max_bytes, is_slow, delay, headroom }
 }
 
 /// The groups of which this node's replicas cannot be used.
@@ -311,10 +312,10 @@ mod tests {
             batch_max_bytes: 6,
             is_slow: false,
             delay: 3,
-            room: None,
+            headroom: None,
         };
         HEALTH.assert_bytes(2, &health, "01 0500000000000000 0600000000000000 00 03");
-        health.room = Some(Room { spare_bytes: 9, least_spare_bytes: 8, held_bytes: 7 });
+        health.headroom = Some(Headroom { spare_bytes: 9, least_spare_bytes: 8, held_bytes: 7 });
         HEALTH.assert_bytes(
             2,
             &health,
@@ -324,7 +325,7 @@ mod tests {
         HANGS.assert_bytes(3, &(), "");
         OFFLINE.assert_bytes(4, &vec![GroupId(7)], "01000000 0700000000000000");
         DRAINING.assert_bytes(5, &(), "");
-        room::UNPLACED.assert_bytes(10, &NodeId(2), "02000000");
+        headroom::UNPLACED.assert_bytes(10, &NodeId(2), "02000000");
         stale_names::STALE_NAME.assert_bytes(11, &NodeId(2), "02000000");
         OVERLOADED.assert_bytes(12, &(), "");
     }

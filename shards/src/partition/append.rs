@@ -71,7 +71,7 @@ pub enum AppendError {
     Restoring,
     #[error("the topic is a mirror of link {0}, and takes no records until `chronik-server link promote {0}`")]
     Mirror(Arc<str>),
-    /// There is no room at the moment.
+    /// There is no space at the moment.
     #[error("{0}")]
     Full(Full),
     /// The batch is longer than a request may be, or than the log of a node holds that may run an older release.
@@ -115,13 +115,13 @@ impl AppendError {
 /// What is full.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Full {
-    /// The write-ahead log has no room until files are recycled.
+    /// The write-ahead log has no space until files are recycled.
     #[error("the write-ahead log has no room until older data is flushed to segments")]
     Log,
     /// The group has the maximum of uncommitted bytes.
     #[error("the partition has not committed its earlier batches yet")]
     Group,
-    /// The batch is too long for the write-ahead log, and its segment has no room yet.
+    /// The batch is too long for the write-ahead log, and its segment has no preallocation yet.
     #[error("the disk has no room for such a long batch")]
     Segment,
     /// The partition's disk has used up its part of the write-ahead log.

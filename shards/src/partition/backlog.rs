@@ -1,5 +1,5 @@
 //! The queue of appends that wait because the write-ahead log, or the Raft group of their
-//! partition, has no room.
+//! partition, has no space.
 //!
 //! There is one queue per shard, in order of arrival. While the log is full, all appends wait;
 //! while a group is full, only those of its partition. Its batches count as request memory. Each
@@ -264,11 +264,11 @@ impl Backlog {
         }
     }
 
-    /// Tries the waiting appends again whenever there may be room. Runs as long as the shard.
+    /// Tries the waiting appends again whenever there may be space. Runs as long as the shard.
     pub(crate) async fn run(self, wal: Wal, groups: Groups) {
         loop {
             let notified = self.shared.wakeup.notified();
-            let room = wal.gains_room();
+            let space = wal.wait_for_space();
             let committed = groups.commits();
             self.take_turns();
             let (waits, group_is_full) = {
@@ -277,8 +277,8 @@ impl Backlog {
             };
             match (waits, group_is_full) {
                 (false, _) => notified.await,
-                (true, false) => drop(rt::either(notified, room).await),
-                (true, true) => drop(rt::either(notified, rt::either(room, committed)).await),
+                (true, false) => drop(rt::either(notified, space).await),
+                (true, true) => drop(rt::either(notified, rt::either(space, committed)).await),
             }
         }
     }
@@ -328,7 +328,7 @@ impl Queue {
         sent.is_some() && self.stalled.contains(&(group, acks))
     }
 
-    /// False if there is no room for it.
+    /// False if there is no space for it.
     fn push(&mut self, waiting: Waiting) -> bool {
         let fits = self.bytes + waiting.cost_bytes(self.max_bytes) <= self.max_bytes;
         if fits {

@@ -54,8 +54,8 @@ impl Staging for LogStaging {
         self.0.has_several_disks()
     }
 
-    fn has_room(&self, bytes: u64) -> bool {
-        self.0.disk_has_room(bytes)
+    fn has_space(&self, bytes: u64) -> bool {
+        self.0.disk_has_space(bytes)
     }
 
     fn note_logged(&self, bytes: u64) {

@@ -382,7 +382,7 @@ impl ProducerStates {
         let Uncommitted { status, kind, batch } =
             producer.uncommitted.pop_front().expect("one for each entry of the common list");
         if producer.committed.is_none() {
-            // Many producers send one batch, and this room would be most of their memory.
+            // Many producers send one batch, and this space would be most of their memory.
             producer.uncommitted.shrink_to_fit();
         }
         self.commit(producer_id, status.epoch, kind, batch);

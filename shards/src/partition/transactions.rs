@@ -98,8 +98,8 @@ impl Partition {
         self.count_producers();
     }
 
-    /// Whether the node has room for what this batch begins. Coordinators have their own limits.
-    fn check_room(&self, info: &BatchInfo) -> Result<(), AppendError> {
+    /// Whether the node has space for what this batch begins. Coordinators have their own limits.
+    fn check_capacity(&self, info: &BatchInfo) -> Result<(), AppendError> {
         let status = self.producers.status(info.producer_id);
         let begins =
             info.kind == Kind::Transactional && status.is_none_or(|it| it.open_since.is_none());
@@ -186,7 +186,7 @@ impl Partition {
             (Kind::Transactional, _) if self.ticket(Producer { id, epoch })?.is_some() => {
                 Err(AppendError::NotInTransaction)
             }
-            _ => self.check_room(info),
+            _ => self.check_capacity(info),
         }
     }
 

@@ -68,7 +68,7 @@ impl Watchers {
         }
         if self.0.len() == self.0.capacity() {
             self.0.retain(|(watch, _)| watch.strong_count() > 0);
-            // Without spare room, each subscription could cause another sweep.
+            // Without spare capacity, each subscription could cause another sweep.
             self.0.reserve(self.0.len());
         }
         self.0.push((Arc::downgrade(watch), index));

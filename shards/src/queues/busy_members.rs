@@ -68,8 +68,8 @@ pub(super) fn respond(broker: &Broker, members: Vec<Id>) -> Option<()> {
         if heard.len() + members.len() > MEMBERS_MAX {
             heard.retain(|_, at| now < *at + KEPT);
         }
-        let room = MEMBERS_MAX.saturating_sub(heard.len());
-        heard.extend(members.into_iter().take(room).map(|member| (member, now)));
+        let remaining = MEMBERS_MAX.saturating_sub(heard.len());
+        heard.extend(members.into_iter().take(remaining).map(|member| (member, now)));
     });
     Some(())
 }

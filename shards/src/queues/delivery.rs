@@ -24,9 +24,9 @@ use crate::shard::Broker;
 /// For one response from one queue.
 const READS_MAX: usize = 64;
 
-/// What a response still has room for.
+/// What a response still has space for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
+pub(crate) struct ResponseBudget {
     pub wanted: Wanted,
     pub bytes: usize,
     /// Whether it has no records yet. Its first batch may exceed `bytes` (KIP-74).
@@ -44,7 +44,7 @@ pub(crate) struct Delivery {
 /// The partitions that have records or an error, each by its index in the request.
 pub(crate) type Deliveries = Vec<(usize, Result<Delivery, ErrorCode>)>;
 
-impl Room {
+impl ResponseBudget {
     pub(crate) fn is_full(&self) -> bool {
         self.wanted.records <= 0 || self.bytes == 0
     }
@@ -55,26 +55,26 @@ pub(crate) async fn acquire(
     broker: Broker,
     holder: Holder,
     partitions: Vec<(usize, GroupId)>,
-    mut room: Room,
-) -> (Deliveries, Room) {
+    mut budget: ResponseBudget,
+) -> (Deliveries, ResponseBudget) {
     let (queues, mut deliveries) = (Queues::of(&broker), Deliveries::new());
     for (slot, partition) in partitions {
-        if room.is_full() {
+        if budget.is_full() {
             break;
         }
         let delivered = match queues.open(&broker, &holder.group, partition) {
-            Ok(queue) => deliver(&queue, &holder, &mut room).await,
+            Ok(queue) => deliver(&queue, &holder, &mut budget).await,
             Err(error) => Err(error),
         };
         deliveries.extend(delivered.transpose().map(|it| (slot, it)));
     }
-    (deliveries, room)
+    (deliveries, budget)
 }
 
 async fn deliver(
     queue: &Rc<Queue>,
     holder: &Holder,
-    room: &mut Room,
+    budget: &mut ResponseBudget,
 ) -> Result<Option<Delivery>, ErrorCode> {
     if queue.is_ordered {
         queue.note_member(holder);
@@ -90,13 +90,14 @@ async fn deliver(
     let _turn = queue.reading.acquire(1).await;
     let Some(from) = queue.next_offset()? else { return Ok(None) };
     let Some(count) = queue.next_isolated() else {
-        return collect(queue, holder, from, room).await;
+        return collect(queue, holder, from, budget).await;
     };
-    if !room.is_empty {
+    if !budget.is_empty {
         return Ok(None);
     }
     let Some(lease) = Lease::take(queue, holder, from).await else { return Ok(None) };
-    let delivery = read_and_acquire(queue, holder, (from, Some(count)), queue.share(), room).await;
+    let delivery =
+        read_and_acquire(queue, holder, (from, Some(count)), queue.share(), budget).await;
     queue.broker.shard().spawn(lease.end()).detach();
     delivery
 }
@@ -107,19 +108,20 @@ async fn collect(
     queue: &Rc<Queue>,
     holder: &Holder,
     from: i64,
-    room: &mut Room,
+    budget: &mut ResponseBudget,
 ) -> Result<Option<Delivery>, ErrorCode> {
-    let (share, wanted) = (queue.share(), room.wanted.records);
-    let Some(mut all) = read_and_acquire(queue, holder, (from, None), share, room).await? else {
+    let (share, wanted) = (queue.share(), budget.wanted.records);
+    let Some(mut all) = read_and_acquire(queue, holder, (from, None), share, budget).await? else {
         return Ok(None);
     };
     for _ in (1..READS_MAX).take_while(|_| queue.settings().rules.is_sparse()) {
-        let left = share - (wanted - room.wanted.records);
+        let left = share - (wanted - budget.wanted.records);
         let end = all.records.last().and_then(|it| BatchHeader::parse(it).ok());
         let from = end.and_then(|it| queue.next_offset_from(it.next_offset()));
-        let Some(from) = from.filter(|_| left > 0 && !room.is_full()) else { break };
+        let Some(from) = from.filter(|_| left > 0 && !budget.is_full()) else { break };
         // The next fetch reports an error.
-        let Ok(Some(more)) = read_and_acquire(queue, holder, (from, None), left, room).await else {
+        let Ok(Some(more)) = read_and_acquire(queue, holder, (from, None), left, budget).await
+        else {
             break;
         };
         all.records.extend(more.records);
@@ -136,9 +138,9 @@ async fn read_and_acquire(
     holder: &Holder,
     (from, isolated): (i64, Option<u8>),
     share: i64,
-    room: &mut Room,
+    budget: &mut ResponseBudget,
 ) -> Result<Option<Delivery>, ErrorCode> {
-    let (settings, mut wanted) = (queue.settings(), room.wanted);
+    let (settings, mut wanted) = (queue.settings(), budget.wanted);
     wanted.records = wanted.records.min(share);
     wanted.is_exact |= queue.is_ordered;
     let records = wanted.records.min(settings.rules.window_limit) as usize;
@@ -147,13 +149,13 @@ async fn read_and_acquire(
         queue.queues.unpacked.find(queue.id, from).flatten().filter(|_| rules.is_sparse());
     let chunks = if let Some(unpacked) = &unpacked {
         let free = queue.look(|it| Vec::from_iter(it.free_in(unpacked.offsets(), rules)));
-        thinning::chunks(unpacked, free.unwrap_or_default(), Room { wanted, ..*room })
+        thinning::chunks(unpacked, free.unwrap_or_default(), ResponseBudget { wanted, ..*budget })
     } else {
         let expected =
             |it: &Window| reads::expected_bytes(queue, it.free_in(from..i64::MAX, rules), records);
-        let bytes = queue.look(expected).unwrap_or(0).min(room.bytes);
+        let bytes = queue.look(expected).unwrap_or(0).min(budget.bytes);
         let (found, aborted) =
-            reads::batches(queue, from, bytes, (room.bytes, room.is_empty)).await?;
+            reads::batches(queue, from, bytes, (budget.bytes, budget.is_empty)).await?;
         batches = found;
         chunks(queue, from, &batches, aborted, records).await?
     };
@@ -178,11 +180,12 @@ async fn read_and_acquire(
     }
     let bytes = records.iter().map(Bytes::len).sum();
     queue.partition.borrow().traffic().read(bytes as u64);
-    room.wanted.records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
-    room.bytes = room.bytes.saturating_sub(bytes);
-    room.is_empty = false;
+    budget.wanted.records -=
+        acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
+    budget.bytes = budget.bytes.saturating_sub(bytes);
+    budget.is_empty = false;
     if isolated.is_some() {
-        room.wanted.records = 0;
+        budget.wanted.records = 0;
     }
     Ok(Some(Delivery { records, acquired, has_followers: false }))
 }

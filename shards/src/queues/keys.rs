@@ -95,8 +95,8 @@ fn keys(from: i64, batches: &[Batch], aborted: &Aborted, ratio: usize) -> Option
             // No worker can read the rest either. It is delivered singly, until it is exhausted.
             Some(Err(_)) => {
                 let rest = end.max(batch.header.base_offset)..batch.header.next_offset();
-                let room = RECORDS_MAX - records.len();
-                records.extend(rest.take(room).map(|it| (it, Some(Key::MIN))));
+                let remaining = RECORDS_MAX - records.len();
+                records.extend(rest.take(remaining).map(|it| (it, Some(Key::MIN))));
             }
         }
         if let Some((last, _)) = records.get(RECORDS_MAX - 1) {

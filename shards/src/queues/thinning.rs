@@ -13,7 +13,7 @@ use net::compress::Codec;
 use net::wire::share::AcquiredRecords;
 use net::ErrorCode;
 
-use super::delivery::Room;
+use super::delivery::ResponseBudget;
 use super::queue::Queue;
 use super::window::Chunk;
 
@@ -89,9 +89,13 @@ async fn unpack(queue: &Queue, batch: &Batch) -> Option<Rc<Unpacked>> {
     unpacked
 }
 
-/// The chunks of an unpacked batch, as far as the response has room for its `free` records. The
+/// The chunks of an unpacked batch, as far as the response has space for its `free` records. The
 /// batch has all records that may still be delivered, so a free offset without one is a gap.
-pub(super) fn chunks(unpacked: &Unpacked, free: Vec<Range<i64>>, room: Room) -> Vec<Chunk> {
+pub(super) fn chunks(
+    unpacked: &Unpacked,
+    free: Vec<Range<i64>>,
+    budget: ResponseBudget,
+) -> Vec<Chunk> {
     let (mut chunks, Range { mut start, mut end }) = (Vec::new(), unpacked.offsets());
     let mut add_gap = |offsets: Range<i64>| {
         if !offsets.is_empty() {
@@ -108,8 +112,8 @@ pub(super) fn chunks(unpacked: &Unpacked, free: Vec<Range<i64>>, room: Room) -> 
         for (offset, size) in unpacked.sizes(offsets.clone()) {
             add_gap(std::mem::replace(&mut next, offset + 1)..offset);
             (count, bytes) = (count + 1, bytes + size);
-            let is_too_large = bytes > room.bytes && !(room.is_empty && count == 1);
-            if is_too_large || room.wanted.is_exact && count > room.wanted.records {
+            let is_too_large = bytes > budget.bytes && !(budget.is_empty && count == 1);
+            if is_too_large || budget.wanted.is_exact && count > budget.wanted.records {
                 end = offset;
                 break 'all;
             }

@@ -173,9 +173,9 @@ impl Mender<'_> {
         if to < self.mended.end {
             return Err(format!("offset {to} follows {}", self.mended.end));
         }
-        let room = (next.0 - self.index.0 - 1) as usize;
+        let remaining = (next.0 - self.index.0 - 1) as usize;
         let mut contents = self.contents(to, term);
-        if contents.len() > room {
+        if contents.len() > remaining {
             contents = vec![(self.term, Content::Placeholder(self.mended.end..to))];
         }
         for (term, content) in contents {

@@ -321,7 +321,7 @@ impl Site {
             Ok(lengths) if lengths.iter().all(|it| *it <= wal.body_max_bytes()) => Ok(wal),
             lengths => {
                 close_log(wal).await?;
-                self.open_log(number, options.with_room_for(&lengths?)).await
+                self.open_log(number, options.with_space_for(&lengths?)).await
             }
         }
     }

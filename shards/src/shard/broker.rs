@@ -405,7 +405,7 @@ impl Broker {
         &self.inner.key_refreshes
     }
 
-    /// Appends that wait for room in the log.
+    /// Appends that wait for space in the log.
     pub fn backlog(&self) -> &Backlog {
         &self.inner.backlog
     }

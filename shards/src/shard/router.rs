@@ -6,7 +6,7 @@
 //! batches depends on this.
 //!
 //! There is one instance per shard. It never blocks and never drops a call. Calls and replies wait in
-//! an outbox until the tasks that are ready have run and the channel has room, and then travel as one
+//! an outbox until the tasks that are ready have run and the channel has space, and then travel as one
 //! message. The size of an outbox is limited by the requests in flight. The
 //! receive loop never awaits a send, so two full channels cannot cause a deadlock.
 //!

@@ -233,7 +233,7 @@ fn append(shard: &Shard, partition: &PartitionRef, model: &Rc<RefCell<Model>>) {
         let behind = model.borrow().committed.values().map(|(_, end)| *end).min().unwrap_or(0);
         let start = partition.log_start() + (shard.random() % 20) as i64;
         if start <= behind {
-            // Refused unless it leads still, and has room.
+            // Refused unless it leads still, and has space.
             let _ = partition.propose_control(Control::LogStart(start));
         }
         return;

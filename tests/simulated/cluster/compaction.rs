@@ -234,7 +234,7 @@ fn another_replica_sends_what_the_leader_cannot_read() {
 
 /// It does not write into the reserve, and the others do not wait for it.
 #[test]
-fn a_replica_copies_the_log_only_if_its_disk_has_room() {
+fn a_replica_copies_the_log_only_if_its_disk_has_space() {
     let table = Table::new(3);
     let (leader, away) = (table.nodes[0], table.nodes[1]);
     table.cluster.crash(away, CrashKind::Kill);

@@ -346,7 +346,7 @@ fn a_full_disk_stops_one_node_only() {
                     assert_eq!((read.code, read.records > 0), (0, true), "node {node}");
                 }
             }
-            // Its log still has room for what is no data.
+            // Its log still has space for what is no data.
             assert_eq!(client.create(full, "more", 1, 3).await, 0);
             client.delete(full, "more").await;
             let leader = client.leaders(asked, "spread").await[0];

@@ -565,7 +565,7 @@ async fn broker(
     if shard.id() == ShardId(0) {
         stops.borrow_mut().starting.insert(node as i32);
     }
-    // Most starts have room for whole logs, so that a stale chunk would stay.
+    // Most starts have space for whole logs, so that a stale chunk would stay.
     if options.cache_bytes > 0 && !shard.wall_ms().unsigned_abs().is_multiple_of(3) {
         shard.common(|| shards::log::CacheBudget::new(32 << 20));
     }

@@ -101,7 +101,7 @@ fn a_topic_with_one_replica_takes_records_while_it_moves() {
 fn a_new_replica_has_no_vote_until_it_has_the_records() {
     const RECORDS: i64 = 200;
     for_seeds(4, |seed| {
-        // The WAL has room for the whole copy. A voter with a full one would delay writes too.
+        // The WAL has space for the whole copy. A voter with a full one would delay writes too.
         let cluster = Cluster::tuned(seed, &[Duration::ZERO; 3], |options| {
             options.wal_budget_bytes = 32 << 20
         });

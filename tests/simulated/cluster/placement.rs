@@ -65,7 +65,7 @@ fn the_replicas_of_a_dead_node_move_only_where_they_fit() {
 }
 
 #[test]
-fn a_decommission_and_a_higher_replication_factor_need_room() {
+fn a_decommission_and_a_higher_replication_factor_need_space() {
     let cluster = with_spare([5 * MIB, MIB, MIB, MIB]);
     cluster.ask(async |client| {
         let response = client.post(1, "/admin/rebalance?replication_factor=4").await;

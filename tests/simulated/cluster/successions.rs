@@ -114,7 +114,7 @@ async fn write_long(client: &ClusterClient, node: usize, word: &str) -> bool {
 fn power_lost_when_a_place_changes(seed: u64, mutation: Option<Mutation>) {
     let cluster = founded(seed, mutation);
     cluster.client(|client| async move {
-        // The first long batch finds no room in the segment.
+        // The first long batch finds no space in the segment.
         assert!(write_long(&client, 1, "first ").await);
         client.in_sync(1, "spread", &[1, 2, 3]).await;
     });

@@ -231,7 +231,7 @@ async fn produce(
     }
 }
 
-/// Batches that are staged, one after the other; the first of them makes room for the others.
+/// Batches that are staged, one after the other; the first of them makes space for the others.
 async fn produce_more(
     shard: Shard,
     address: SocketAddr,

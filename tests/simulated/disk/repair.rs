@@ -448,7 +448,7 @@ fn go_on(ground: &offline::Ground, given: i64) {
 }
 
 /// The checkpoint before the lost one names an active segment, which compaction has merged into the first.
-/// What only the log has must stay too: a deletion, and records before the room for staged batches.
+/// What only the log has must stay too: a deletion, and records before the space for staged batches.
 #[test]
 fn compacted_segments_outlive_their_checkpoint() {
     const TABLE: &str = "table";
@@ -486,7 +486,7 @@ fn compacted_segments_outlive_their_checkpoint() {
         }
         found
     };
-    // A new file of the log has room for both checkpoints.
+    // A new file of the log has space for both checkpoints.
     ground.restart();
     write(0..5, 16_000);
     let earlier = checkpoints();

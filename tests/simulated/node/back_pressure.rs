@@ -1,4 +1,4 @@
-//! Produce against a log that is full at times, in the simulator: it waits for room, in order, and
+//! Produce against a log that is full at times, in the simulator: it waits for space, in order, and
 //! is refused only when its time is over.
 
 use std::cell::{Cell, RefCell};
@@ -160,7 +160,7 @@ fn who_waits_in_vain_is_told_in_time_and_taken_later() {
     assert!(refused.borrow().iter().all(|error| *error == 19), "{:?}", refused.borrow());
 }
 
-/// The producer's next batch was already on its way, and arrives when there is room again.
+/// The producer's next batch was already on its way, and arrives when there is space again.
 #[test]
 fn a_batch_does_not_overtake_one_that_has_waited_in_vain() {
     let (sim, node, address, _) = simulation(7);

@@ -149,7 +149,7 @@ fn a_topic_is_deleted_while_the_groups_cannot_be_read() {
 }
 
 /// Nothing leaves the log while the disk is full, so it takes no data, of groups neither. The deletion of
-/// a topic is what makes room.
+/// a topic is what makes space.
 #[test]
 fn a_full_disk_is_freed_by_the_deletion_of_a_topic() {
     let (sim, node, address, _) = simulation(3);

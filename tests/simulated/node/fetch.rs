@@ -31,7 +31,7 @@ fn request(min_bytes: i32, max_bytes: i32) -> FetchRequest {
     request.with_max_bytes(max_bytes).with_topics(vec![topic])
 }
 
-/// A batch of each partition, and a fetch of both that has room for the first one only. Gives how
+/// A batch of each partition, and a fetch of both that has space for the first one only. Gives how
 /// often that one was read.
 fn reads(request: FetchRequest) -> u64 {
     let sim = Simulation::new(1, SimOptions::default());
@@ -65,13 +65,13 @@ fn reads(request: FetchRequest) -> u64 {
 }
 
 #[test]
-fn a_fetch_does_not_look_again_for_what_it_had_no_room_for() {
+fn a_fetch_does_not_look_again_for_what_it_had_no_space_for() {
     assert_eq!(reads(request(1 << 19, 1 << 20)), 1);
 }
 
 /// As Kafka has it: what cannot become more is enough.
 #[test]
 fn a_fetch_does_not_wait_for_more_than_it_takes() {
-    let room = batch(10).len() as i32;
-    assert_eq!(reads(request(room + 1, room)), 1);
+    let space = batch(10).len() as i32;
+    assert_eq!(reads(request(space + 1, space)), 1);
 }

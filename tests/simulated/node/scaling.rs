@@ -292,7 +292,7 @@ fn the_staged_batches_of_a_hanging_disk_leave_memory_to_the_others() {
         }
         node.sim.run_for(10 * SECOND);
     };
-    // These allocate the room for the next ones.
+    // These preallocate space for the next ones.
     send_long_batches();
     node.sim.disk_at(node.id, "/disk2").set_state(DiskState::WritesHang);
     send_long_batches();

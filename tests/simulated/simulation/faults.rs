@@ -224,7 +224,7 @@ impl Stage {
     }
 
     /// No space for a while: nothing is lost, nobody stops, and it heals by itself. A node that
-    /// is started meanwhile, or was just being started, may refuse, or find that its log has no room
+    /// is started meanwhile, or was just being started, may refuse, or find that its log has no space
     /// to go on.
     fn full_disk(&mut self) -> Result<(), Violation> {
         let space = self.sim.disk(self.node).space();

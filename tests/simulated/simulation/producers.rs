@@ -111,8 +111,8 @@ impl Producer {
         let finish = self.history.borrow().finish;
         let mut batches = Vec::new();
         for at in 0..self.lanes.len() {
-            let room = self.lanes[at].window.len() < self.in_flight;
-            if self.lanes[at].sent == self.lanes[at].window.len() && room && !finish {
+            let has_space = self.lanes[at].window.len() < self.in_flight;
+            if self.lanes[at].sent == self.lanes[at].window.len() && has_space && !finish {
                 // Not every request goes to every partition.
                 if self.lanes.len() == 1 || self.random(3) > 0 {
                     let next = self.next_batch(self.lanes[at].place);

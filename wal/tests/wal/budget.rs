@@ -15,7 +15,7 @@ use crate::common::{checkpoint, entry, finish, open, open_with, owner, vote, OPT
 const LARGE: WalOptions =
     WalOptions { file_bytes: 512 << 10, budget_bytes: 4 * (512 << 10), ..OPTIONS };
 
-/// Appends so many bytes for a group, and makes them dead as room is needed. A log that takes no
+/// Appends so many bytes for a group, and makes them dead as space is needed. A log that takes no
 /// more says so within the test's timeout.
 async fn pour(shard: &Shard, wal: &Wal, group: u64, bytes: u64) {
     let (mut index, mut taken, mut refused) = (1, 0, 0);

@@ -30,7 +30,7 @@ fn settings(shards: u16) -> WalOptions {
     }
 }
 
-/// Bytes of an entry; some find room in the files of few shards only.
+/// Bytes of an entry; some find space in the files of few shards only.
 fn length(index: Index) -> usize {
     match index.0 % 10 {
         5 => 60_000,

@@ -144,7 +144,7 @@ fn what_was_lost_is_found_once_and_remembered() {
     let (disk, last) = (ground.sim.disk(ground.node), ground.last());
     let bytes = disk.read_file(&last).expect("it is there");
     assert!(disk.overwrite(&last, 4096, &vec![0; bytes.len() - 4096]));
-    // Three entries find room in the first file, six in the second.
+    // Three entries find space in the first file, six in the second.
     let last = FrameNumber(3 + 6);
     ground.is_lost(Corruption::LostEnd { last, reached: FrameNumber(ENTRIES) });
 }

@@ -9,5 +9,5 @@ mod layout;
 mod loss;
 mod power_cut;
 mod real;
-mod room;
 mod rot;
+mod space;

@@ -25,7 +25,7 @@ async fn open(shard: &Shard, dir: &Dir, options: WalOptions) -> (Wal, chronik_wa
     Wal::open(shard, dir.clone(), options, identity).await.expect("the log opens")
 }
 
-/// Waits for room: the disk may need longer for recycling a file than for writing entries.
+/// Waits for space: the disk may need longer for recycling a file than for writing entries.
 async fn entry(shard: &Shard, wal: &Wal, index: u64, body: &[u8]) {
     let record = RecordRef::Append {
         owner: OWNER,

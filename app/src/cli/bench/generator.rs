@@ -18,7 +18,7 @@ const IN_FLIGHT_MAX: usize = 5;
 /// The load of one lane. For each request, the calls are `next_due`, `request` and `count`.
 pub(crate) trait Workload {
     /// When the request after the first `sent` ones is due, or None to end the load. It is called
-    /// once the window has room for that request.
+    /// once the window has space for that request.
     fn next_due(&mut self, sent: usize) -> Option<Instant>;
 
     fn request(&mut self, lane: &Lane, partition: i32) -> Result<Bytes, Failure>;
@@ -68,12 +68,12 @@ pub(crate) async fn run(
     let mut next_due = None;
     let mut has_ended = false;
     loop {
-        let has_room = in_flight.len() < window;
-        if has_room && next_due.is_none() && !has_ended {
+        let has_space = in_flight.len() < window;
+        if has_space && next_due.is_none() && !has_ended {
             next_due = workload.next_due(sent);
             has_ended = next_due.is_none();
         }
-        let sends_at = next_due.filter(|_| has_room);
+        let sends_at = next_due.filter(|_| has_space);
         if let Some(due) = sends_at {
             let now = shard.now();
             if due <= now {

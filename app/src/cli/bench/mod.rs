@@ -9,13 +9,13 @@
 mod capacity;
 mod consume;
 mod generator;
+mod headroom;
 mod lane;
 mod latency;
 mod plan;
 mod plot;
 mod produce;
 mod report;
-mod room;
 mod scratch;
 mod throughput;
 mod ticker;
@@ -28,9 +28,9 @@ use rt::signals::Signal;
 use rt::thread_channel::channel;
 use rt::Either;
 
+use self::headroom::Headroom;
 use self::plan::Plan;
 use self::report::{Report, Setup};
-use self::room::Room;
 use self::scratch::Scratch;
 use self::ticker::Ticker;
 use super::client::connect::{bootstrap, in_session, Session};
@@ -97,8 +97,8 @@ async fn measure(
 ) -> Result<(), Failure> {
     let layout = topic.ready(session, plan.partitions).await?;
     let mut lanes = lane::open(session, &topic.name, &layout, plan.connections).await?;
-    let room = Room::measure(session, &layout, Some(bootstrap())).await;
-    let is_short_of_space = room.limit(&mut plan, Some(BLIND_BYTES))?;
+    let headroom = Headroom::measure(session, &layout, Some(bootstrap())).await;
+    let is_short_of_space = headroom.limit(&mut plan, Some(BLIND_BYTES))?;
     note(&format!(
         "Measuring for up to {} s in topic {}. It takes at most {} on each replica, and is deleted \
          at the end.",
@@ -126,7 +126,7 @@ async fn measure(
         produce::measure(shard, &mut lanes, &plan, left_bytes).await
     };
     let (produced, written) =
-        match rt::either(Box::pin(writing), Box::pin(room.watch(session))).await {
+        match rt::either(Box::pin(writing), Box::pin(headroom.watch(session))).await {
             Either::Left(outcome) => outcome?,
             Either::Right(shortage) => return Err(shortage),
         };

@@ -196,7 +196,7 @@ impl Plan {
         };
         self.max_bytes = free_bytes / 4;
         if self.max_bytes < self.needed_bytes() {
-            return Err(super::room::shortage(free_bytes));
+            return Err(super::headroom::shortage(free_bytes));
         }
         Ok(true)
     }
@@ -223,8 +223,8 @@ impl Plan {
 
     /// The records of a full batch.
     pub(crate) fn batch_records(&self) -> u64 {
-        let room = self.batch_bytes.saturating_sub(HEADER_BYTES as u64);
-        (room / (self.record_bytes + RECORD_OVERHEAD_BYTES)).max(1)
+        let space = self.batch_bytes.saturating_sub(HEADER_BYTES as u64);
+        (space / (self.record_bytes + RECORD_OVERHEAD_BYTES)).max(1)
     }
 
     /// The most that a batch of so many records takes.

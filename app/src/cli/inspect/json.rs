@@ -52,8 +52,8 @@ impl View for Json {
             }
             Finding::WalLine(line) => self.add_line(line),
             Finding::Batch(found) => {
-                let has_room = self.count_detail();
-                self.batches.extend(has_room.then(|| batch(found)));
+                let has_space = self.count_detail();
+                self.batches.extend(has_space.then(|| batch(found)));
             }
             Finding::Segment(replica, report) => {
                 let mut found = segment(report);
@@ -100,14 +100,14 @@ impl Json {
     /// `wal::inspect` gives only lines of text. It indents records, and writes corruption in capitals.
     fn add_line(&mut self, line: &str) {
         let is_detail = line.starts_with("frame ") || line.starts_with(' ');
-        let has_room = !is_detail || self.count_detail();
+        let has_space = !is_detail || self.count_detail();
         if let Some(log) = self.wal.as_mut().and_then(|all| all.last_mut()) {
             log.is_corrupt |= line.contains("DAMAGE") || line.contains("FENCED");
-            log.lines.extend(has_room.then(|| line.to_owned()));
+            log.lines.extend(has_space.then(|| line.to_owned()));
         }
     }
 
-    /// Returns whether the document has room for it.
+    /// Returns whether the document has space for it.
     fn count_detail(&mut self) -> bool {
         self.details += 1;
         self.details <= DETAILS_MAX

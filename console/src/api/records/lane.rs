@@ -40,7 +40,7 @@ pub(crate) struct Scanned {
 /// How much a lane should find next.
 #[derive(Clone, Copy)]
 pub(crate) struct Demand {
-    /// The response has room for so many more records.
+    /// The response has space for so many more records.
     pub wanted: usize,
     /// Forwards: the lane's share of those.
     pub share: usize,
@@ -52,7 +52,7 @@ pub(crate) struct Lane {
     pub partition: i32,
     /// What is left to scan: of the partition, or of the present window.
     pub place: Place,
-    /// The last Fetch had no room for its next batch.
+    /// The last Fetch had no space for its next batch.
     pub is_starved: bool,
     pub fetches: usize,
     pub has_failed: bool,
@@ -186,13 +186,13 @@ impl Lane {
 /// one each. None if they already do.
 pub(crate) fn lag_limit(mut lags: Vec<i64>, total_max: i64) -> Option<i64> {
     lags.sort_unstable();
-    let mut room = total_max;
+    let mut remaining = total_max;
     for (index, lag) in lags.iter().enumerate() {
-        let share = (room / (lags.len() - index) as i64).max(1);
+        let share = (remaining / (lags.len() - index) as i64).max(1);
         if *lag > share {
             return Some(share);
         }
-        room -= lag;
+        remaining -= lag;
     }
     None
 }
@@ -209,7 +209,7 @@ impl Merge {
         Merge { records: Vec::new(), limit, bytes: 0 }
     }
 
-    /// For how many more records it has room.
+    /// For how many more records it has space.
     pub(crate) fn wanted(&self) -> usize {
         if self.bytes < RESPONSE_MAX_BYTES {
             self.limit - self.records.len()

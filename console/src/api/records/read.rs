@@ -336,7 +336,7 @@ impl Reading {
         Unread::in_broker(Fetched { partition: lane.partition, records, aborted })
     }
 
-    /// The second demand applies if there is no room to hold the batches.
+    /// The second demand applies if there is no space to hold the batches.
     fn feed(&mut self, at: usize, unread: Result<Unread>, [held, dropped]: [Demand; 2]) {
         let lane = &mut self.lanes[at];
         self.held_bytes -= lane.held_bytes();

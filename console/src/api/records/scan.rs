@@ -126,7 +126,7 @@ impl Scan {
                 return Err(Enough);
             }
             let decoded = self.decoding.as_mut().map(|it| it.decode(record)).unwrap_or_default();
-            // The key may have taken the decoder's last room.
+            // The key may have taken the decoder's last space.
             if self.is_exhausted() {
                 return Err(Enough);
             }

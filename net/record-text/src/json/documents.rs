@@ -29,8 +29,8 @@ impl<'a> Listed<'a> {
             listed.is_request = is_first && document.as_ref().is_some_and(|it| !it.is_response);
             match document {
                 Some(Document { records, is_response }) => {
-                    let room = records_max - listed.records.len();
-                    listed.records.extend(raw::items(records).take(room));
+                    let remaining = records_max - listed.records.len();
+                    listed.records.extend(raw::items(records).take(remaining));
                     listed.has_response |= is_response;
                 }
                 None => listed.records.push(object),

@@ -99,10 +99,10 @@ impl Group {
         let mut replicas: BTreeSet<u64> = voters.iter().chain(learners).copied().collect();
         replicas.extend(steps.iter().map(|step| step.replica().0));
         let promoted = steps.iter().filter(|step| matches!(step, MembershipStep::Voter(_))).count();
-        let has_room = self.owner.group == GroupId(0)
+        let has_space = self.owner.group == GroupId(0)
             && replicas.len() <= META_REPLICAS_MAX
             && voters.len() + promoted <= REPLICAS_MAX;
-        match replicas.len() <= REPLICAS_MAX || has_room {
+        match replicas.len() <= REPLICAS_MAX || has_space {
             true => Ok(()),
             false => Err(MembershipError::TooManyReplicas),
         }

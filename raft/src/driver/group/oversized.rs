@@ -1,7 +1,7 @@
 //! How a follower takes an entry whose payload is too long for a record of its log.
 //!
 //! Such a payload must be staged, and raft-rs cannot give an entry back. So raft-rs gets the entry only if the
-//! staging area has room for it now. Otherwise it gets the message without that entry, and the leader sends it again.
+//! staging area has space for it now. Otherwise it gets the message without that entry, and the leader sends it again.
 //! Assumes a turn directly before and directly after such a message.
 
 use bytes::Bytes;

@@ -116,11 +116,11 @@ impl Group {
 
     /// How many messages may be in flight to a follower.
     fn window(&self, other: &Progress, is_full: bool, options: &DriverOptions) -> usize {
-        let room_bytes = match is_full {
+        let space_bytes = match is_full {
             true => 0,
             false => options.in_flight_max_bytes.saturating_sub(self.in_flight(other)),
         };
-        let more = room_bytes.div_ceil(options.message_max_bytes) as usize;
+        let more = space_bytes.div_ceil(options.message_max_bytes) as usize;
         (other.ins.count() + more).clamp(1, options.messages_in_flight_max)
     }
 

@@ -21,8 +21,8 @@ impl Group {
     }
 
     /// Whether the group's disk keeps up well enough to take records of this size.
-    pub(crate) fn disk_has_room(&self, bytes: u64) -> bool {
-        self.rationed().is_none_or(|staging| staging.has_room(bytes))
+    pub(crate) fn disk_has_space(&self, bytes: u64) -> bool {
+        self.rationed().is_none_or(|staging| staging.has_space(bytes))
     }
 
     pub(super) fn rationed(&self) -> Option<&StagingRef> {

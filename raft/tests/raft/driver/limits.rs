@@ -100,9 +100,9 @@ fn a_follower_takes_no_records_while_too_many_wait_for_its_disk() {
     net.turn(1);
     while net.deliver() {}
     net.turn(2);
-    assert!(!net.node(2).driver.has_room_to_follow(GROUP, 1));
+    assert!(!net.node(2).driver.has_space_to_follow(GROUP, 1));
     net.settle();
-    assert!(net.node(2).driver.has_room_to_follow(GROUP, 1));
+    assert!(net.node(2).driver.has_space_to_follow(GROUP, 1));
 }
 
 #[test]

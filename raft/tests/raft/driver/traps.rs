@@ -199,9 +199,9 @@ fn an_entry_of_a_peer_that_no_record_can_hold_is_refused() {
     assert_eq!(last_index(&mut net, 2), Index(6));
 }
 
-struct NoRoom;
+struct NoSpace;
 
-impl chronik_raft::Staging for NoRoom {
+impl chronik_raft::Staging for NoSpace {
     fn min_bytes(&self) -> u32 {
         4
     }
@@ -228,7 +228,7 @@ fn with_short_records() -> Net {
     net.node(2).driver = Driver::new(options, Box::new(|| 7));
     let replica = net.node(2).journal.recovered(owner(2));
     net.node(2).driver.open(owner(2), &replica, machine()).expect("it is undamaged");
-    net.node(2).driver.set_staging(GROUP, std::rc::Rc::new(NoRoom));
+    net.node(2).driver.set_staging(GROUP, std::rc::Rc::new(NoSpace));
     net
 }
 

@@ -1,8 +1,8 @@
 //! Parts of objects in memory, within a fixed budget. Belongs to one shard.
 //!
-//! Room is reserved before a load. A load is a task of its own, so all readers of a part share it, and one that
-//! gives up loses nothing. A part that nobody has used yet keeps its room for a while, so that many readers cannot
-//! drive out each other's parts for ever. Parts without room wait in a queue, or else the readers that have room
+//! Space is reserved before a load. A load is a task of its own, so all readers of a part share it, and one that
+//! gives up loses nothing. A part that nobody has used yet keeps its space for a while, so that many readers cannot
+//! drive out each other's parts for ever. Parts without space wait in a queue, or else the readers that have space
 //! would keep it.
 
 use std::cell::{Cell, RefCell};
@@ -16,12 +16,12 @@ use rt::{Instant, Notify, Shard};
 
 use crate::Error;
 
-/// For how long an unused part keeps its room.
+/// For how long an unused part keeps its space.
 const PROTECTION: Duration = Duration::from_secs(3);
 /// For how long a failed load is the response.
 const FAILURE_KEPT: Duration = Duration::from_secs(1);
-/// How often a reader without room looks whether a protection has ended.
-const ROOM_CHECK: Duration = Duration::from_millis(250);
+/// How often a reader without space looks whether a protection has ended.
+const SPACE_CHECK: Duration = Duration::from_millis(250);
 /// For how long a part keeps its place in the queue while nobody asks for it, as between two fetches.
 const WISH_KEPT: Duration = Duration::from_secs(2);
 /// Readers of further parts try again later.
@@ -46,7 +46,7 @@ struct Inner<T> {
     wishes: RefCell<BTreeMap<Key, Wish<T>>>,
 }
 
-/// A part that waits for room.
+/// A part that waits for space.
 struct Wish<T> {
     bytes: u64,
     loading: Loading<T>,
@@ -84,7 +84,7 @@ impl<T: Clone + 'static> Cache<T> {
         self.0.loads.get()
     }
 
-    /// Waits for room and for the load. May be cancelled.
+    /// Waits for space and for the load. May be cancelled.
     pub(crate) async fn get<F>(
         &self,
         key: Key,
@@ -98,7 +98,7 @@ impl<T: Clone + 'static> Cache<T> {
             self.advance();
             if !self.start(key, bytes, &load) {
                 let loaded = self.wish(key, bytes, &load);
-                rt::either(loaded.notified(), self.0.shard.sleep(ROOM_CHECK)).await;
+                rt::either(loaded.notified(), self.0.shard.sleep(SPACE_CHECK)).await;
                 continue;
             }
             let loaded = {
@@ -112,7 +112,7 @@ impl<T: Clone + 'static> Cache<T> {
         }
     }
 
-    /// Begins a load unless the part is there. False if there is no room, or if others wait for some.
+    /// Begins a load unless the part is there. False if there is no space, or if others wait for some.
     pub(crate) fn start<F>(&self, key: Key, bytes: u64, load: impl Fn() -> F) -> bool
     where
         F: Future<Output = Result<T, Error>> + 'static,
@@ -125,11 +125,11 @@ impl<T: Clone + 'static> Cache<T> {
             return true;
         }
         inner.remove(key);
-        let has_room = inner.queue.borrow().is_empty() && inner.make_room(inner.cost(bytes), now);
-        if has_room {
+        let has_space = inner.queue.borrow().is_empty() && inner.make_space(inner.cost(bytes), now);
+        if has_space {
             self.begin(key, inner.cost(bytes), Box::pin(load()), Notify::new());
         }
-        has_room
+        has_space
     }
 
     /// Puts a part into the queue, or keeps it there. Returns what tells of the end of its load.
@@ -151,13 +151,13 @@ impl<T: Clone + 'static> Cache<T> {
         loaded
     }
 
-    /// Begins the loads at the head of the queue for which there is room.
+    /// Begins the loads at the head of the queue for which there is space.
     fn advance(&self) {
         let (inner, now) = (&self.0, self.0.shard.now());
         let (mut queue, mut wishes) = (inner.queue.borrow_mut(), inner.wishes.borrow_mut());
         while let Some(key) = queue.front().copied() {
             let is_wanted = wishes[&key].asked + WISH_KEPT > now;
-            if is_wanted && !inner.make_room(wishes[&key].bytes, now) {
+            if is_wanted && !inner.make_space(wishes[&key].bytes, now) {
                 return;
             }
             queue.pop_front();
@@ -167,7 +167,7 @@ impl<T: Clone + 'static> Cache<T> {
         }
     }
 
-    /// The room must be there.
+    /// The space must be there.
     fn begin(&self, key: Key, bytes: u64, loading: Loading<T>, loaded: Notify) {
         let inner = &self.0;
         let part = Part { bytes, value: None, loaded, touched: inner.shard.now(), is_used: false };
@@ -203,7 +203,7 @@ impl<T> Inner<T> {
         bytes.max(PART_MIN_BYTES).min(self.budget_bytes)
     }
 
-    fn make_room(&self, bytes: u64, now: Instant) -> bool {
+    fn make_space(&self, bytes: u64, now: Instant) -> bool {
         let fits = |bytes| self.used_bytes.get() + bytes <= self.budget_bytes;
         if fits(bytes) {
             return true;
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readers_without_room_get_their_turn() {
+    fn readers_without_space_get_their_turn() {
         const READERS: usize = 10;
         let (sim, served) =
             (Simulation::new(1, SimOptions::default()), Rc::new(RefCell::new([0; READERS])));
@@ -268,7 +268,7 @@ mod tests {
             async move { drop(readers.await) }
         });
         sim.run_for(Duration::from_secs(5));
-        // The room suffices for 21 parts each.
+        // The space suffices for 21 parts each.
         assert!(served.borrow().iter().all(|parts| *parts >= 10), "{served:?}");
     }
 }

@@ -319,12 +319,12 @@ impl Coordinator {
         let has_streams_members = self.streams_size(&request.group).is_some_and(|size| size > 0);
         let is_possible = fits && !self.is_share_group(&request.group) && !has_streams_members;
         is_possible.then_some(()).ok_or(GroupError::InconsistentGroupProtocol)?;
-        self.check_room_for_join(request)
+        self.check_capacity_for_join(request)
     }
 
     pub(crate) fn sync(&mut self, now: Now, token: Token, request: Sync) {
         let error = match check_group_id(&request.group)
-            .and_then(|()| self.check_room_for_sync(&request))
+            .and_then(|()| self.check_capacity_for_sync(&request))
         {
             Err(error) => error,
             Ok(()) => match self.turn(&request.group, now) {
@@ -423,8 +423,9 @@ impl Coordinator {
                 group.share_group.iter().flat_map(|it| it.progress(&*self.catalog))
             {
                 in_all += offsets.len();
-                let room = if id.len() <= SHOWN_NAME_MAX_BYTES { at_most - first.len() } else { 0 };
-                let shown = offsets.into_iter().take(room);
+                let remaining =
+                    if id.len() <= SHOWN_NAME_MAX_BYTES { at_most - first.len() } else { 0 };
+                let shown = offsets.into_iter().take(remaining);
                 first.extend(
                     shown.map(|(partition, offset)| committed((id, &topic, partition, offset))),
                 );

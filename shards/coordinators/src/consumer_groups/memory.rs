@@ -1,4 +1,4 @@
-//! Estimates the memory of each group, and refuses requests for which the node has no room. Part of the coordinator.
+//! Estimates the memory of each group, and refuses requests for which the node has no space. Part of the coordinator.
 //!
 //! Offsets are counted as they change. Members are counted again after each event that may have changed them.
 
@@ -11,7 +11,7 @@ use super::records::OffsetValue;
 use super::types::{Commit, GroupError, Join, Now, Sync};
 
 const GROUP_BYTES: usize = 640;
-/// A map takes room for eleven entries at once.
+/// A map takes space for eleven entries at once.
 const FIRST_OFFSET_BYTES: usize = 640;
 const TOPIC_BYTES: usize = 960;
 const OFFSET_BYTES: usize = 160;
@@ -130,7 +130,7 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn check_room(&self, group: &str, more: usize) -> Result<(), GroupError> {
+    pub(super) fn check_capacity(&self, group: &str, more: usize) -> Result<(), GroupError> {
         let known = self.groups.get(group);
         let holder = self.actor.as_ref().or_else(|| known?.share.as_ref()?.holder());
         let is_admitted = match known {
@@ -142,7 +142,7 @@ impl Coordinator {
         is_admitted.then_some(()).ok_or(GroupError::NodeIsFull)
     }
 
-    pub(super) fn check_room_for_join(&self, request: &Join) -> Result<(), GroupError> {
+    pub(super) fn check_capacity_for_join(&self, request: &Join) -> Result<(), GroupError> {
         let member = self.groups.get(request.group.as_str()).and_then(|group| {
             let by_instance = request.instance_id.as_deref().and_then(|id| group.static_member(id));
             group.members().get(by_instance.as_deref().unwrap_or(&request.member_id))
@@ -152,19 +152,19 @@ impl Coordinator {
         let before = member.map_or(0, |it| {
             member_bytes(&it.client_id, &it.instance_id) + protocols_bytes(&it.protocols)
         });
-        self.check_room(&request.group, bytes.saturating_sub(before))
+        self.check_capacity(&request.group, bytes.saturating_sub(before))
     }
 
-    pub(super) fn check_room_for_sync(&self, request: &Sync) -> Result<(), GroupError> {
+    pub(super) fn check_capacity_for_sync(&self, request: &Sync) -> Result<(), GroupError> {
         let Some(group) = self.groups.get(request.group.as_str()) else { return Ok(()) };
         let stored = group.stored.iter().filter(|_| !request.assignments.is_empty());
         let before: usize = stored.flat_map(|it| &it.members).map(|it| it.assignment.len()).sum();
         let bytes: usize = request.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
-        self.check_room(&request.group, bytes.saturating_sub(before))
+        self.check_capacity(&request.group, bytes.saturating_sub(before))
     }
 
-    /// A commit that only moves offsets needs no room. That of a transaction does, until it ends.
-    pub(super) fn check_room_for_commit(
+    /// A commit that only moves offsets needs no space. That of a transaction does, until it ends.
+    pub(super) fn check_capacity_for_commit(
         &self,
         request: &Commit,
         is_pending: bool,
@@ -186,6 +186,6 @@ impl Coordinator {
                 None => OFFSET_BYTES + id.len() + metadata,
             };
         }
-        self.check_room(id, more)
+        self.check_capacity(id, more)
     }
 }

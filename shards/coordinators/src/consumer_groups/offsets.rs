@@ -3,7 +3,7 @@
 //! An offset belongs to a topic id. Clients see only offsets of topics that exist. So the deletion
 //! of a topic does not have to wait for the coordinators: its offsets are never seen again, not
 //! even by a later topic with the same name, and [`Coordinator::forget_deleted_topics`] removes
-//! them when there is time and room for it.
+//! them when there is time and space for it.
 //!
 //! This requires that the topics that the owner passes to a coordinator never go back to an older
 //! state, also if it takes over from another node ([`crate::journal::CoordinatorLog::topics_are_known`]). An offset
@@ -30,7 +30,7 @@ impl Coordinator {
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         check_offsets_group_id(&request.group)?;
         self.reject_share_group(&request.group)?;
-        self.check_room_for_commit(&request, false)?;
+        self.check_capacity_for_commit(&request, false)?;
         if !self.groups.contains_key(request.group.as_str()) {
             if request.generation >= 0 {
                 return Err(match request.knows_group_id_not_found {

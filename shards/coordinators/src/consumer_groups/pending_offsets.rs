@@ -30,7 +30,7 @@ impl Coordinator {
             _ => Ok(()),
         };
         allowed?;
-        self.check_room_for_commit(&request, true)?;
+        self.check_capacity_for_commit(&request, true)?;
         let record = |offset: CommittedOffset| {
             let value = checked_offset(&self.config, now, topics, &offset)?;
             let key = OffsetKey {

@@ -36,7 +36,7 @@ impl Turn<'_> {
         if self.group.consumers.is_some() && !self.group.is_empty() {
             return self.join_consumers(token, request);
         }
-        if !self.has_room_for(&request.member_id) || !self.may_keep(self.kept_with(&request)) {
+        if !self.has_space_for(&request.member_id) || !self.may_keep(self.kept_with(&request)) {
             self.expel(&request.member_id);
             return self.refuse_join(token, "", GroupError::GroupMaxSizeReached);
         }
@@ -56,7 +56,7 @@ impl Turn<'_> {
 
     /// Whether the group has too many members. During a rebalance only members that have joined
     /// count, so that the last ones are refused.
-    fn has_room_for(&self, member_id: &str) -> bool {
+    fn has_space_for(&self, member_id: &str) -> bool {
         let member = self.group.members().get(member_id);
         match self.group.state() {
             State::Empty => true,

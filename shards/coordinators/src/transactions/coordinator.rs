@@ -74,9 +74,9 @@ impl Coordinator {
         self.idle.leave();
     }
 
-    fn check_room(&self, bytes: usize, claimant: Claimant) -> Result<(), TransactionError> {
+    fn check_capacity(&self, bytes: usize, claimant: Claimant) -> Result<(), TransactionError> {
         let state_limit = self.kept.state_limit();
-        if !state_limit.has_room(bytes, claimant) && self.idle.make_room() {
+        if !state_limit.has_space(bytes, claimant) && self.idle.make_space() {
             // All clients retry after this error, whereas a refusal ends their producer.
             return Err(TransactionError::Loading);
         }
@@ -106,7 +106,7 @@ impl Coordinator {
         {
             return Ok(());
         }
-        self.check_room(id_bytes(id), Claimant::New)
+        self.check_capacity(id_bytes(id), Claimant::New)
     }
 
     pub(crate) fn transactions(&self) -> &BTreeMap<String, Transaction> {
@@ -202,7 +202,7 @@ impl Coordinator {
         let more = next.kept_bytes(id) - self.transactions[id].kept_bytes(id);
         let is_reserved = self.kept.state_limit().has_small_reserve(more, Claimant::Known);
         if !(is_reserved && self.has_small_user(id)) {
-            self.check_room(more, Claimant::Known)?;
+            self.check_capacity(more, Claimant::Known)?;
         }
         self.store(now, id, next);
         Ok(())

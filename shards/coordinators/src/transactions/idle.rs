@@ -165,7 +165,7 @@ impl IdleIds {
     }
 
     /// Whether ids of this node are about to expire.
-    pub(crate) fn make_room(&self) -> bool {
+    pub(crate) fn make_space(&self) -> bool {
         self.node.as_ref().is_some_and(|(node, _)| {
             let index = node.lock();
             node.state_limit.is_nearly_full() && !index.due.is_empty()

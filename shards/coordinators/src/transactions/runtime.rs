@@ -536,7 +536,7 @@ impl PartitionTransactions {
             }
             let config = config.get();
             let (now, log) = (Now::on(&self.shard), self.journal.log());
-            if now.mono >= expiry_due && log.has_room() && log.trusts_clock() {
+            if now.mono >= expiry_due && log.has_space() && log.trusts_clock() {
                 expiry_due = now.mono + config.expiry_check;
                 self.coordinator.borrow_mut().expire(now, config.expiration_ms);
                 self.settle();

@@ -36,7 +36,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const SHOWN_AFTER: Duration = Duration::from_secs(5);
 /// Shorter trouble does not stop a mirror, since a broker of the source may have old metadata.
 const STOP_AFTER: Duration = Duration::from_secs(10);
-/// A partition whose log has no room for so long makes way for the others of its response.
+/// A partition whose log has no space for so long makes way for the others of its response.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// For so long, the high watermark in a response counts as the source's end.
 const END_VALID_FOR: Duration = Duration::from_secs(1);
@@ -376,7 +376,7 @@ impl Mirrored {
     ) -> Result<Check, Trouble> {
         let offset = last.last_offset();
         let Some(theirs) = batches::next(&mut records) else {
-            // Otherwise the response had no room for it.
+            // Otherwise the response had no space for it.
             let is_short = source_end < last.next_offset();
             return Ok(if is_short { Check::Short } else { Check::Comparing(last) });
         };
@@ -511,8 +511,8 @@ impl Mirrored {
             ));
         }
         let is_unknown = open.iter().any(|(outcome, _)| *outcome == Outcome::Unknown);
-        let room = usize::try_from(lost.end - import.log_end()).unwrap_or(0);
-        if open.len() > room {
+        let remaining = usize::try_from(lost.end - import.log_end()).unwrap_or(0);
+        if open.len() > remaining {
             // The offsets are for those that their producers' next markers would not end in the right way.
             let ids = Vec::from_iter(open.iter().map(|(_, producer)| producer.producer_id));
             let next = outcomes::next_markers(source, self, &ids, lost.end).await?;
@@ -520,7 +520,7 @@ impl Mirrored {
                 next.get(&producer.producer_id) != Some(&outcome.marker())
             });
         }
-        if is_unknown || open.len() > room {
+        if is_unknown || open.len() > remaining {
             let text = format!(
                 "a repair of the source has lost the offsets {} to {} of partition {}, and a transaction that was open \
                  there may have another outcome here",
@@ -528,7 +528,7 @@ impl Mirrored {
             );
             self.note_loss(import.broker, text).await?;
         }
-        for (outcome, producer) in open.into_iter().take(room) {
+        for (outcome, producer) in open.into_iter().take(remaining) {
             import.end_transaction(producer.producer_id, producer.epoch, outcome.marker()).await?;
         }
         Ok(())

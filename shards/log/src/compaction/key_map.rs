@@ -16,7 +16,7 @@ pub(super) struct KeyMap {
     hasher: SipHasher13,
     slots: Vec<Slot>,
     /// How many more keys it takes.
-    room: usize,
+    remaining: usize,
 }
 
 impl KeyMap {
@@ -30,15 +30,15 @@ impl KeyMap {
             slots.resize(count.min(slots.len() + CLEARED_AT_ONCE), [0; 3]);
             shard.yield_until_idle().await;
         }
-        KeyMap { hasher, slots, room: count * 9 / 10 }
+        KeyMap { hasher, slots, remaining: count * 9 / 10 }
     }
 
     /// False if the key is new and the map is full.
     pub(crate) fn insert(&mut self, key: &[u8], offset: i64) -> bool {
         let (at, (high, low)) = self.find(key);
         if self.slots[at][2] == 0 {
-            let Some(room) = self.room.checked_sub(1) else { return false };
-            self.room = room;
+            let Some(remaining) = self.remaining.checked_sub(1) else { return false };
+            self.remaining = remaining;
         }
         self.slots[at] = [high, low, offset as u64 + 1];
         true

@@ -26,7 +26,7 @@ impl Space<'_> {
         context.files.available_bytes_for(identity).await.saturating_sub(self.free_bytes_min)
     }
 
-    /// Counts bytes that are to be written. False if the disk has no room for them.
+    /// Counts bytes that are to be written. False if the disk has no space for them.
     pub(crate) async fn take(&mut self, bytes: u64) -> bool {
         if self.unchecked_bytes < bytes {
             self.unchecked_bytes = self.usable_bytes().await.min(bytes + STEP_BYTES);

@@ -70,7 +70,7 @@ impl SegmentWriter<'_> {
         }
     }
 
-    /// Whether the segment has room for this batch. It always has for the first one.
+    /// Whether the segment has space for this batch. It always has for the first one.
     pub(crate) fn fits(&self, next: &BatchHeader) -> bool {
         self.ends.is_none_or(|(first, ..)| {
             let offsets = Offset(first.base_offset)..Offset(next.next_offset());
@@ -169,14 +169,14 @@ impl SegmentWriter<'_> {
         self.index.extend(self.cursor.batch(offset, position, time, interval));
         let mut rest = &batch.bytes[..];
         loop {
-            let room = self.buffer.capacity() - self.buffer.len();
+            let space = self.buffer.capacity() - self.buffer.len();
             let fitting;
-            (fitting, rest) = rest.split_at(rest.len().min(room).min(COPY_MAX_BYTES));
+            (fitting, rest) = rest.split_at(rest.len().min(space).min(COPY_MAX_BYTES));
             self.buffer.extend_from_slice(fitting);
             if rest.is_empty() {
                 return Ok(());
             }
-            if fitting.len() == room {
+            if fitting.len() == space {
                 self.write().await?;
             } else {
                 self.log.context.shard.yield_until_idle().await;

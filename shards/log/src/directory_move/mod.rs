@@ -103,9 +103,9 @@ impl PartitionLog {
         let _no_successor = inner.succession.acquire(1).await;
         let _no_round = context.between_rounds(self.identity()).await;
         let _turn = inner.files_turn.acquire(1).await;
-        // No batch is staged without room, and new room needs the turn.
-        inner.state.borrow_mut().room = None;
-        inner.close_lost_room();
+        // No batch is staged without a preallocation, and a new preallocation needs the turn.
+        inner.state.borrow_mut().preallocation = None;
+        inner.close_lost_preallocation();
         let quiesce = async {
             (inner.staging.acquire(READERS_MAX).await, inner.readers.acquire(READERS_MAX).await)
         };

@@ -14,7 +14,7 @@ use wal::Backpressure;
 
 use crate::context::LogContext;
 
-/// What the three layers keep of one entry, with the spare room of their queues.
+/// What the three layers keep of one entry, with the spare capacity of their queues.
 const ENTRY_BYTES: u64 = 640;
 /// These entries of each partition do not count. Otherwise many slow partitions would each be written for a block or two.
 const FREE_ENTRIES: u64 = 32;

@@ -16,7 +16,7 @@ use crate::partition::{PartitionInner, PartitionLog};
 use crate::types::PartitionIdentity;
 
 /// The times without progress after which rounds go on without a lane, and after which it hangs.
-/// While others need a round or room in the WAL, they count from the beginning of the lane.
+/// While others need a round or space in the WAL, they count from the beginning of the lane.
 const LEFT_AFTER: Duration = Duration::from_millis(500);
 const HANGS_AFTER: Duration = Duration::from_secs(3);
 /// The WAL may exceed its budget while slow disks lack at most this multiple of `dirty_bytes`.
@@ -155,7 +155,7 @@ impl LogContext {
         self.lanes.running.borrow().values().any(|it| !it.deferred.is_empty())
     }
 
-    /// Whether the WAL must wait for lanes, instead of making room around their records.
+    /// Whether the WAL must wait for lanes, instead of making space around their records.
     pub(super) fn needs_lanes(&self) -> bool {
         let running = self.lanes.running.borrow();
         let deferred = running.values().flat_map(|it| &it.deferred).filter_map(Weak::upgrade);

@@ -63,7 +63,7 @@ pub(super) async fn write_partition(
         }
         let first_left = partition.first_left().await;
         partition.state.borrow_mut().retire(first_left);
-        partition.close_lost_room();
+        partition.close_lost_preallocation();
     }
     partition.load_active_index().await;
     partition.fill_index_gap_later();

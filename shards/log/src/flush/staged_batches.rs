@@ -8,9 +8,9 @@
 //! blocks are durable. Only the pointer refers to this position until a checkpoint includes the
 //! batch.
 //!
-//! Staging writes only into *room*: an existing file with a durable name and allocated space. So
-//! the disk cannot be full, and a batch without room is written to the WAL like all others, while
-//! room is allocated for the next one. A batch that is too long for the WAL waits for its room.
+//! Staging writes only into a *preallocation*: an existing file with a durable name and allocated space. So
+//! the disk cannot be full, and a batch without a preallocation is written to the WAL like all others, while
+//! space is preallocated for the next one. A batch that is too long for the WAL waits for its preallocation.
 //! Belongs to one shard.
 
 use std::cell::{Cell, RefCell};
@@ -31,7 +31,7 @@ use crate::partition::{OpenError, PartitionInner, PartitionLog, Strays};
 use crate::read::{Corruption, ReadError};
 use crate::segment::batch;
 use crate::segment::batch_positions::{Pin, Upcoming};
-use crate::state::Room;
+use crate::state::Preallocation;
 use crate::syncs::is_full;
 use crate::types::{Offset, PartitionIdentity, PlanInput, Position, StagedAt};
 
@@ -44,12 +44,12 @@ const STAGED_LEAST_BYTES: u32 = BLOCK as u32 + STAGED_HEAD_BYTES as u32;
 /// The next frame of the log waits for all earlier writes, and a few MB are enough to keep the disk
 /// busy.
 pub(crate) const STAGED_IN_FLIGHT_BYTES: u64 = 2 << 20;
-/// Room is allocated in steps of this many batches or half of the segment's size, whichever is
+/// Space is preallocated in steps of this many batches or half of the segment's size, whichever is
 /// more, within these limits.
-const ROOM_BATCHES: u64 = 16;
-const ROOM_MIN_BYTES: u64 = 4 << 20;
-const ROOM_MAX_BYTES: u64 = 64 << 20;
-/// Room is allocated only if the disk keeps this much free space, which rounds, log files and
+const PREALLOCATION_BATCHES: u64 = 16;
+const PREALLOCATION_MIN_BYTES: u64 = 4 << 20;
+const PREALLOCATION_MAX_BYTES: u64 = 64 << 20;
+/// Space is preallocated only if the disk keeps this much free space, which rounds, log files and
 /// checkpoints need. Also, a failed `fallocate` on ext4 keeps the space that it got, up to the last
 /// block.
 const LEFT_ON_DISK_BYTES: u64 = 64 << 20;
@@ -145,7 +145,7 @@ impl PartitionLog {
         self.inner.context.options.staged_min_bytes.max(STAGED_LEAST_BYTES)
     }
 
-    /// Whether `stage` would accept this batch now. If not, room is allocated for the next one.
+    /// Whether `stage` would accept this batch now. If not, space is preallocated for the next one.
     /// `before` contains the appended batches that are not committed yet. If `stage` is called next,
     /// it decides in the same way.
     pub fn would_stage(&self, next: &Upcoming, before: &dyn Fn(Index) -> Option<Upcoming>) -> bool {
@@ -156,10 +156,10 @@ impl PartitionLog {
             let cursor = state.place_before(next.index, before, input)?;
             Some(state.positions.peek(&cursor, next, input))
         });
-        if at.is_none() && !inner.making_room.replace(true) {
+        if at.is_none() && !inner.preallocating.replace(true) {
             inner.context.shard.spawn(find_end(Rc::clone(inner))).detach();
         }
-        at.is_some_and(|at| inner.room_for(at, next.length).is_some())
+        at.is_some_and(|at| inner.preallocated_file_for(at, next.length).is_some())
     }
 
     /// Stages the next batch: its blocks are being written when this returns. The caller must
@@ -171,7 +171,7 @@ impl PartitionLog {
         payload: &[Bytes],
     ) -> Option<StagedBatch> {
         let inner = &self.inner;
-        // A moment later, a batch without timestamps might begin a segment that has no room yet.
+        // A moment later, a batch without timestamps might begin a segment that has no preallocation yet.
         let asked = inner.asked.take().filter(|(index, _)| *index == next.index);
         let now_ms = asked.map_or_else(|| inner.context.shard.wall_ms(), |(_, now_ms)| now_ms);
         let at = inner.with_input(next, now_ms, |state, input| {
@@ -180,7 +180,7 @@ impl PartitionLog {
             state.positions.cursor = Some(cursor);
             Some(at)
         })?;
-        let file = inner.room_for(at, next.length)?;
+        let file = inner.preallocated_file_for(at, next.length)?;
         let Upcoming { index, base_offset, length, .. } = *next;
         inner.state.borrow().assert_unwritten(at);
         let staged = inner.submit(file, at, length, payload);
@@ -193,7 +193,7 @@ impl PartitionLog {
     /// Uncommitted entries from `from` on are truncated.
     pub fn unstage(&self, from: Index) {
         let begun = self.inner.state.borrow_mut().unplace(from);
-        self.inner.close_lost_room();
+        self.inner.close_lost_preallocation();
         if let Strays::These(strays) = &mut *self.inner.strays.borrow_mut() {
             strays.extend(begun);
         }
@@ -257,41 +257,49 @@ impl PartitionInner {
         act(&mut self.state.borrow_mut(), &input)
     }
 
-    /// To be called when the state may have given up its room.
-    pub(crate) fn close_lost_room(&self) {
-        if self.state.borrow().room.is_none() {
-            self.room_file.take();
+    /// To be called when the state may have given up its preallocation.
+    pub(crate) fn close_lost_preallocation(&self) {
+        if self.state.borrow().preallocation.is_none() {
+            self.preallocated_file.take();
         }
     }
 
-    /// The open file of a segment that has the room.
-    fn file_of_room(&self, segment: Offset) -> Option<Rc<StagingFile>> {
-        let (room, file) = (self.state.borrow().room, self.room_file.borrow().clone());
+    /// The open file of a segment that has the preallocation.
+    fn preallocated_file_of(&self, segment: Offset) -> Option<Rc<StagingFile>> {
+        let (preallocation, file) =
+            (self.state.borrow().preallocation, self.preallocated_file.borrow().clone());
         assert_eq!(
-            room.is_some(),
+            preallocation.is_some(),
             file.is_some(),
             "the room has an open file, and nothing else has"
         );
-        file.filter(|_| room.is_some_and(|room| room.segment == segment))
+        file.filter(|_| preallocation.is_some_and(|preallocation| preallocation.segment == segment))
     }
 
-    /// The file, if there is room at this position. Allocates more room when little is left.
-    fn room_for(self: &Rc<Self>, at: StagedAt, length: u32) -> Option<Rc<StagingFile>> {
+    /// The file, if there is space at this position. Preallocates more space when little is left.
+    fn preallocated_file_for(
+        self: &Rc<Self>,
+        at: StagedAt,
+        length: u32,
+    ) -> Option<Rc<StagingFile>> {
         let end = Layout::new(at.position, length).blocks().end;
-        let step = (u64::from(length) * ROOM_BATCHES).max(end / 2);
-        let step = step.clamp(ROOM_MIN_BYTES, ROOM_MAX_BYTES);
+        let step = (u64::from(length) * PREALLOCATION_BATCHES).max(end / 2);
+        let step = step.clamp(PREALLOCATION_MIN_BYTES, PREALLOCATION_MAX_BYTES);
         let state = self.state.borrow();
-        let room = state.room.as_ref().filter(|room| room.segment == at.segment);
-        let upto = room.map_or(0, |room| room.upto);
-        let file = self.file_of_room(at.segment).filter(|_| end <= upto);
-        if end + step / 2 > upto && !self.making_room.get() {
+        let preallocation = state
+            .preallocation
+            .as_ref()
+            .filter(|preallocation| preallocation.segment == at.segment);
+        let upto = preallocation.map_or(0, |preallocation| preallocation.upto);
+        let file = self.preallocated_file_of(at.segment).filter(|_| end <= upto);
+        if end + step / 2 > upto && !self.preallocating.get() {
             // Not much more than the segment needs; unused space is freed when it is closed.
             let most = self.config.borrow().segment_bytes.next_multiple_of(BLOCK);
             let wanted = (end + step).min(most.max(end));
             if wanted > upto {
-                self.making_room.set(true);
+                self.preallocating.set(true);
                 let more = wanted - upto.max(at.position.0.min(wanted));
-                let make = make_room(Rc::clone(self), at.segment, wanted, more);
+                let make = preallocate(Rc::clone(self), at.segment, wanted, more);
                 self.context.shard.spawn(make).detach();
             }
         }
@@ -379,10 +387,10 @@ pub(crate) async fn read_blocks(
     }
     let (head, tail, blocks) = (layout.head(), layout.tail(), layout.blocks());
     let from = layout.start + head.end as u64;
-    let room = (blocks.end - from) as usize;
+    let capacity = (blocks.end - from) as usize;
     let read = || async {
         let file = context.files.reader_of(context.files.segment(identity, at.segment).await?);
-        file.read(from, room).await
+        file.read(from, capacity).await
     };
     let middle = retry_transient(&context.shard, read).await?;
     let mut batch = BytesMut::with_capacity(length as usize);
@@ -441,14 +449,14 @@ impl PartitionInner {
 /// After a start, positions are unknown until the index of the active segment is loaded.
 async fn find_end(partition: Rc<PartitionInner>) {
     partition.load_active_index().await;
-    partition.making_room.set(false);
+    partition.preallocating.set(false);
 }
 
 /// Allocates space for staging in the newest segment, which may not exist yet, up to a position.
-async fn make_room(partition: Rc<PartitionInner>, segment: Offset, upto: u64, more: u64) {
-    match try_room(&partition, segment, upto, more).await {
+async fn preallocate(partition: Rc<PartitionInner>, segment: Offset, upto: u64, more: u64) {
+    match try_preallocate(&partition, segment, upto, more).await {
         Ok(()) => {}
-        // Without room, batches are written to the WAL.
+        // Without a preallocation, batches are written to the WAL.
         Err(error) if is_refused(&error) => {
             tracing::debug!(%error, "cannot allocate space for staged batches");
         }
@@ -456,7 +464,7 @@ async fn make_room(partition: Rc<PartitionInner>, segment: Offset, upto: u64, mo
         // The name may not be durable, so the file must not be used.
         Err(error) => partition.context.fail(error),
     }
-    partition.making_room.set(false);
+    partition.preallocating.set(false);
 }
 
 fn is_refused(error: &io::Error) -> bool {
@@ -464,7 +472,7 @@ fn is_refused(error: &io::Error) -> bool {
     matches!(error.kind(), FileTooLarge | QuotaExceeded | StorageFull)
 }
 
-async fn try_room(
+async fn try_preallocate(
     partition: &Rc<PartitionInner>,
     segment: Offset,
     upto: u64,
@@ -483,7 +491,7 @@ async fn try_room(
     if available_bytes < more + LEFT_ON_DISK_BYTES {
         return Ok(());
     }
-    let file = match partition.file_of_room(segment) {
+    let file = match partition.preallocated_file_of(segment) {
         Some(file) => file,
         None => Rc::new(StagingFile::open(partition, segment).await?),
     };
@@ -493,8 +501,8 @@ async fn try_room(
         allocated => allocated?,
     }
     if newest(partition) {
-        partition.state.borrow_mut().room = Some(Room { segment, upto });
-        partition.room_file.replace(Some(file));
+        partition.state.borrow_mut().preallocation = Some(Preallocation { segment, upto });
+        partition.preallocated_file.replace(Some(file));
     }
     Ok(())
 }

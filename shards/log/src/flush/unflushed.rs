@@ -18,7 +18,7 @@ use crate::context::LogContext;
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::types::PartitionIdentity;
 
-/// Entries up to this size have a quarter more room, so that transaction markers pass a bulk load.
+/// Entries up to this size have a quarter more space, so that transaction markers pass a bulk load.
 const SHORT_BYTES: u64 = 1 << 10;
 
 #[derive(Default)]
@@ -123,13 +123,13 @@ impl PartitionLog {
     }
 
     /// Whether its disk takes an entry of this size now. No task is woken when that changes.
-    pub fn disk_has_room(&self, bytes: u64) -> bool {
+    pub fn disk_has_space(&self, bytes: u64) -> bool {
         // Only retention frees a full disk, and its entries would wait behind a refused one.
-        (self.has_room_in_wal(bytes) && self.has_room_in_memory(bytes))
+        (self.has_space_in_wal(bytes) && self.has_space_in_memory(bytes))
             || self.inner.context.stats.get().disk_full
     }
 
-    fn has_room_in_wal(&self, bytes: u64) -> bool {
+    fn has_space_in_wal(&self, bytes: u64) -> bool {
         let PartitionInner { context, identity, .. } = &*self.inner;
         let (lane, max_bytes) = (context.lane_of(identity), context.options.unflushed_max_bytes);
         let reserve_bytes = if bytes <= SHORT_BYTES { max_bytes / 4 } else { 0 };
@@ -137,13 +137,13 @@ impl PartitionLog {
             || (context.is_home(context.files.disk(identity)) && !context.lane_hangs(lane))
     }
 
-    fn has_room_in_memory(&self, bytes: u64) -> bool {
+    fn has_space_in_memory(&self, bytes: u64) -> bool {
         let PartitionInner { context, identity, .. } = &*self.inner;
-        let has_room = |disk| {
+        let has_space = |disk| {
             context.is_home(Some(disk))
                 || context.unflushed.staged_on(disk) < context.options.staged_waiting_max_bytes
         };
-        bytes < u64::from(self.staged_min_bytes()) || has_room(context.known_disk(identity))
+        bytes < u64::from(self.staged_min_bytes()) || has_space(context.known_disk(identity))
     }
 
     /// Event: a batch of this size has entered the WAL.
@@ -157,12 +157,12 @@ impl PartitionLog {
         }
     }
 
-    /// Whether it has no room, and waiting is useless because a disk hangs.
+    /// Whether it has no space, and waiting is useless because a disk hangs.
     pub fn is_stuck(&self) -> bool {
         let PartitionInner { context, identity, .. } = &*self.inner;
         // A lane also stands still on a busy disk. One with a move can wait for any disk.
         context.running_lane(identity).is_some_and(|lane| context.lane_hangs(lane))
-            && !self.disk_has_room(u64::MAX)
+            && !self.disk_has_space(u64::MAX)
             && (0..context.files.disks.count()).any(|disk| context.disk_hangs(disk))
     }
 }

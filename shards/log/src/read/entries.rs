@@ -88,7 +88,8 @@ impl PartitionLog {
         let inner = &*self.inner;
         let last = last.min(self.flushed());
         inner.check_range(from, last)?;
-        let mut reading = Reading { next: from, last, room: max_bytes, entries: Vec::new() };
+        let mut reading =
+            Reading { next: from, last, remaining_bytes: max_bytes, entries: Vec::new() };
         while reading.wants_more() {
             let before = reading.next;
             if let Err(error) = inner.read_on(&mut reading).await {
@@ -154,22 +155,22 @@ fn note_terms(terms: &mut Vec<(Term, Index)>, first: (Term, Index), bare: &[Bare
 struct Reading {
     next: Index,
     last: Index,
-    room: u64,
+    remaining_bytes: u64,
     entries: Vec<StoredEntry>,
 }
 
 impl Reading {
     fn wants_more(&self) -> bool {
-        self.next <= self.last && (self.room > 0 || self.entries.is_empty())
+        self.next <= self.last && (self.remaining_bytes > 0 || self.entries.is_empty())
     }
 
     fn fits(&self, bytes: u64) -> bool {
-        bytes <= self.room || self.entries.is_empty()
+        bytes <= self.remaining_bytes || self.entries.is_empty()
     }
 
     fn take(&mut self, term: Term, content: EntryContent) {
         let (EntryContent::Batch(bytes) | EntryContent::Bare(bytes)) = &content;
-        self.room = self.room.saturating_sub(bytes.len() as u64);
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes.len() as u64);
         self.entries.push(StoredEntry { index: self.next, term, content });
         self.next = self.next.next();
     }
@@ -209,13 +210,13 @@ impl PartitionInner {
             return Err(self.contradiction(segment.part, "counts more entries than there are"));
         };
         let (part, from) = (segment.part, reading.next);
-        let (room, count) = (reading.room, reading.entries.len());
+        let (remaining_bytes, count) = (reading.remaining_bytes, reading.entries.len());
         let (start, indexed) = self.locate(part, Seek::Ordinal(ordinal)).await?;
         let cached = |start| SegmentWalk::cached(self, part, start);
         let mut read = self.walk_entries(&segment, cached(start), ordinal, reading).await;
         if let Some(offset) = doubted(&read) {
             // A flipped length can have led the walk astray before it has found anything wrong.
-            (reading.next, reading.room) = (from, room);
+            (reading.next, reading.remaining_bytes) = (from, remaining_bytes);
             reading.entries.truncate(count);
             let walk = SegmentWalk::new(self, part, start);
             read = self.walk_entries(&segment, walk, ordinal, reading).await;
@@ -244,7 +245,7 @@ impl PartitionInner {
         reading: &mut Reading,
     ) -> Result<(), ReadError> {
         let part = segment.part;
-        walk.read_ahead(reading.room).await;
+        walk.read_ahead(reading.remaining_bytes).await;
         while walk.at().ordinal < ordinal {
             let head = walk.head(WALK_BYTES).await?;
             walk.pass(&head.ok_or_else(|| self.contradiction(part, "has too many batches"))?);
@@ -260,7 +261,7 @@ impl PartitionInner {
                 reading.take(entry.term, EntryContent::Bare(entry.body.clone()));
                 continue;
             }
-            let head = walk.head(reading.room).await?;
+            let head = walk.head(reading.remaining_bytes).await?;
             let head = head.ok_or_else(|| self.contradiction(part, "has too many batches"))?;
             if !reading.fits(u64::from(head.length)) {
                 return Ok(());
@@ -269,7 +270,7 @@ impl PartitionInner {
                 let fault = BatchFault::Epoch { found: head.epoch, expected: 0 };
                 self.corruption_error(part, walk.at(), fault)
             })?;
-            let batch = walk.batch_and_more(&head, reading.room).await?;
+            let batch = walk.batch_and_more(&head, reading.remaining_bytes).await?;
             reading.take(Term(term), EntryContent::Batch(batch));
         }
         match reading.next > segment.last_index && walk.at().position != part.end {

@@ -42,7 +42,7 @@ pub struct ReadRequest {
     pub from: Offset,
     /// High watermark or last stable offset: batches end at or below it.
     pub up_to: Offset,
-    /// Room for batches.
+    /// Space for batches.
     pub max_bytes: u64,
     /// Return one batch even if it is larger than `max_bytes` (KIP-74).
     pub at_least_one: bool,
@@ -135,7 +135,7 @@ pub enum Corruption {
 
 impl PartitionLog {
     /// Reads whole batches, from the one that contains `from` on. Empty when there is nothing
-    /// below `up_to`, or no room for the first batch. It verifies cached batches too.
+    /// below `up_to`, or no space for the first batch. It verifies cached batches too.
     pub async fn read(&self, request: ReadRequest) -> Result<ReadResponse, ReadError> {
         self.read_as(request, Slices::Batches).await
     }
@@ -242,10 +242,10 @@ impl PartitionInner {
             };
             let at = response.next_offset;
             let source = self.state.borrow().source(at, bound);
-            let room = bound.max_bytes > 0 || bound.at_least_one;
+            let has_space = bound.max_bytes > 0 || bound.at_least_one;
             match source {
                 Source::End => return Ok(response),
-                _ if !room => return Ok(response),
+                _ if !has_space => return Ok(response),
                 Source::Memory(batches, next) => {
                     let bytes: u64 = batches.iter().map(|batch| batch.len() as u64).sum();
                     self.context.count(|stats| stats.read_cache_bytes += bytes);

@@ -108,24 +108,24 @@ impl<'a> SegmentWalk<'a> {
         response: &mut ReadResponse,
         last_bytes: &mut Option<usize>,
     ) -> Result<(), ReadError> {
-        let mut room = bound.max_bytes;
+        let mut remaining_bytes = bound.max_bytes;
         let mut continues = self.continues();
-        while let Some(head) = self.head(room).await? {
+        while let Some(head) = self.head(remaining_bytes).await? {
             if head.next_offset() <= from {
                 self.pass(&head);
                 continue;
             }
             if std::mem::take(&mut continues) {
-                self.read_ahead(room).await;
+                self.read_ahead(remaining_bytes).await;
             }
             let first = bound.at_least_one && response.batches.is_empty();
-            let fits = u64::from(head.length) <= room;
+            let fits = u64::from(head.length) <= remaining_bytes;
             if head.next_offset() > bound.limit || !(fits || first) {
                 break;
             }
             let length = head.length as usize;
             if self.bytes.len() < length {
-                self.fill_batch(&head, room).await?;
+                self.fill_batch(&head, remaining_bytes).await?;
             }
             self.check(&head, bound.slices)?;
             let may_join = bound.slices == Slices::Joined
@@ -143,7 +143,7 @@ impl<'a> SegmentWalk<'a> {
                 end_slice(response, last_bytes);
             }
             self.pass(&head);
-            room = room.saturating_sub(length as u64);
+            remaining_bytes = remaining_bytes.saturating_sub(length as u64);
             response.bytes += length as u64;
             response.next_offset = head.next_offset();
             response.from_disk = true;

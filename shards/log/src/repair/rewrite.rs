@@ -215,8 +215,8 @@ impl FoundSegment {
         let missing = u64::from(self.batches.unwrap_or(0).saturating_sub(kept));
         let mut left = missing.saturating_sub(lost.len() as u64);
         let count = |gap: &Range<Offset>| {
-            let room = (gap.end.0 - gap.start.0) as u64;
-            let more = left.min(room - 1);
+            let remaining = (gap.end.0 - gap.start.0) as u64;
+            let more = left.min(remaining - 1);
             left -= more;
             1 + more
         };

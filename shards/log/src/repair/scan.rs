@@ -286,8 +286,8 @@ impl<'a> Reader<'a> {
         let (mut bytes, mut readable) = (BytesMut::with_capacity(length), self.readable);
         while bytes.len() < length {
             let at = from + bytes.len() as u64;
-            let room = (BLOCK - at % BLOCK).min((length - bytes.len()) as u64) as usize;
-            match self.file.read(at, room).await {
+            let space = (BLOCK - at % BLOCK).min((length - bytes.len()) as u64) as usize;
+            match self.file.read(at, space).await {
                 Ok(block) if block.is_empty() => break,
                 Ok(block) => {
                     readable = true;
@@ -295,7 +295,7 @@ impl<'a> Reader<'a> {
                 }
                 Err(again) => {
                     error = again;
-                    bytes.resize(bytes.len() + room, 0);
+                    bytes.resize(bytes.len() + space, 0);
                 }
             }
         }

@@ -341,9 +341,9 @@ mod tests {
             positions.step(cursor, &batch(offset, length), &input(&config))
         };
         assert_eq!(step(&mut positions, &mut cursor, 0, 10), at(0, 0));
-        // Room enough, and yet the pin's segment begins here.
+        // Enough space, and yet the pin's segment begins here.
         assert_eq!(step(&mut positions, &mut cursor, 1, 600), at(1, 0));
-        // No room, and yet no other segment may begin before the pin.
+        // No space, and yet no other segment may begin before the pin.
         assert_eq!(step(&mut positions, &mut cursor, 2, 600), at(1, 600));
         assert_eq!(step(&mut positions, &mut cursor, 3, 100), at(1, 1200));
         assert_eq!(step(&mut positions, &mut cursor, 4, 100), at(4, 0));

@@ -107,9 +107,9 @@ impl Files {
         let most = self.cache.budget.limit_bytes() / u64::from(self.cache.shard.count());
         let mut at = position;
         while at < segment.end.min(position + 2 * bytes) {
-            let has_room = self.cache.ahead_bytes.get() + bytes <= most / AHEAD_DIVISOR;
+            let has_space = self.cache.ahead_bytes.get() + bytes <= most / AHEAD_DIVISOR;
             let chunk = match self.cache.find(key, at) {
-                None if at > position && has_room => self.load(segment, at, bytes, true).await,
+                None if at > position && has_space => self.load(segment, at, bytes, true).await,
                 found => found,
             };
             let Some(chunk) = chunk else { return };

@@ -36,7 +36,7 @@ pub enum Account {
 pub struct Ledger {
     accounts: [AtomicU64; 5],
     /// The free space above the reserve; unlimited until it has been measured.
-    room_bytes: AtomicU64,
+    headroom_bytes: AtomicU64,
     compaction_read_bytes: AtomicU64,
 }
 
@@ -59,7 +59,7 @@ impl Ledger {
 
     fn new() -> Arc<Ledger> {
         let (accounts, compaction_read_bytes) = Default::default();
-        Arc::new(Ledger { accounts, room_bytes: u64::MAX.into(), compaction_read_bytes })
+        Arc::new(Ledger { accounts, headroom_bytes: u64::MAX.into(), compaction_read_bytes })
     }
 
     pub fn owe(self: &Arc<Self>, account: Account, amount: u64) -> Owed {
@@ -72,12 +72,12 @@ impl Ledger {
         self.accounts[account as usize].load(Relaxed)
     }
 
-    pub fn note_room(&self, bytes: u64) {
-        self.room_bytes.store(bytes, Relaxed);
+    pub fn note_headroom(&self, bytes: u64) {
+        self.headroom_bytes.store(bytes, Relaxed);
     }
 
-    pub fn room_bytes(&self) -> u64 {
-        self.room_bytes.load(Relaxed)
+    pub fn headroom_bytes(&self) -> u64 {
+        self.headroom_bytes.load(Relaxed)
     }
 
     pub(crate) fn note_compaction_read(&self, bytes: u64) {
@@ -108,10 +108,10 @@ impl Ledger {
         self.debt_for_space(backlog_bytes) > LATE
     }
 
-    /// It passes [`LATE`] when the backlog is a third of the room, and is 1 when they are equal. A
+    /// It passes [`LATE`] when the backlog is a third of the headroom, and is 1 when they are equal. A
     /// steeper rise would cost producers latency on disks that are far from full.
     fn debt_for_space(&self, backlog_bytes: u64) -> f64 {
-        let pressure = backlog_bytes as f64 / self.room_bytes().max(1) as f64;
+        let pressure = backlog_bytes as f64 / self.headroom_bytes().max(1) as f64;
         LEAST + (1.0 - LEAST) * pressure.min(1.0)
     }
 }
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn debts_follow_the_backlog_of_all_shards_and_the_room() {
+    fn debts_follow_the_backlog_of_all_shards_and_the_headroom() {
         let ledger = Ledger::new();
         let debts = || [ledger.compaction_debt(0.0), ledger.freeing_debt()];
         let [first, second] = [100, 200].map(|bytes| ledger.owe(Account::Compaction, bytes));
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(debts(), [0.25; 2], "there is room");
         let overdue = ledger.owe(Account::Overdue, 200);
         assert_eq!(debts(), [0.5; 2], "lateness alone delays no producer further");
-        ledger.note_room(300);
+        ledger.note_headroom(300);
         assert_eq!(debts(), [1.0; 2]);
         drop((first, second, overdue));
         assert_eq!(debts(), [0.25; 2]);

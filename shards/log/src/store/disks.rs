@@ -171,8 +171,8 @@ impl Disks {
         let all_hang = open.clone().all(|disk| self.hangs(disk));
         let open = open.filter(|disk| all_hang || !self.hangs(*disk));
         let most = open.clone().map(|disk| available[disk]).max().unwrap_or(0);
-        let roomy: Vec<usize> = open.filter(|at| available[*at] >= most / 2).collect();
-        self.placement.choose((identity.topic, identity.partition), &roomy)
+        let with_space: Vec<usize> = open.filter(|at| available[*at] >= most / 2).collect();
+        self.placement.choose((identity.topic, identity.partition), &with_space)
     }
 
     pub(crate) async fn make_topic(

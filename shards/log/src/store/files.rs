@@ -685,7 +685,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_recently_used_handle_makes_room() {
+    fn the_least_recently_used_handle_makes_space() {
         let identity =
             |partition| PartitionIdentity::new([1; 16], partition, wal::Owner::default());
         let key = |partition, base| FileKey::new(&identity(partition), Offset(base));

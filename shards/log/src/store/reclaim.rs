@@ -92,7 +92,7 @@ impl Files {
             }
         }
         let ledger = Arc::clone(&self.ledgers[self.disks.holding(dir).unwrap_or(0)]);
-        let is_needed = ledger.room_bytes() < size
+        let is_needed = ledger.headroom_bytes() < size
             || dir.space().await.is_ok_and(|space| space.available_bytes < space.total_bytes / 8);
         if is_safe && is_needed {
             // Closing the file frees it too, but nothing could wait for that.

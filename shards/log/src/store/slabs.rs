@@ -134,7 +134,7 @@ impl Slabs {
         self.bytes + self.stock.bytes()
     }
 
-    /// An empty buffer and its slab. `evict` must drop the chunks of the slabs that make room.
+    /// An empty buffer and its slab. `evict` must drop the chunks of the slabs that make space.
     pub(crate) fn allocate(
         &mut self,
         shard: &Shard,
@@ -208,7 +208,7 @@ impl Slabs {
         if let Some(memory) = has_surplus.then(|| self.stock.take(capacity)).flatten() {
             return memory;
         }
-        self.make_room(bytes as u64, &evict);
+        self.make_space(bytes as u64, &evict);
         let is_old = |slab: &&Rc<Slab>| shard.now() >= slab.created + REUSED_AFTER;
         let can_reuse = |slabs: &Slabs| {
             let oldest = slabs.queues[Queue::Main as usize].front().filter(is_old);
@@ -235,7 +235,7 @@ impl Slabs {
     }
 
     /// Evicts about `bytes` at most, so that the caller does not wait for the cache to shrink.
-    fn make_room(&mut self, bytes: u64, evict: impl Fn(&Rc<Slab>)) {
+    fn make_space(&mut self, bytes: u64, evict: impl Fn(&Rc<Slab>)) {
         let goal = self.bytes.saturating_sub(bytes);
         while self.bytes > goal {
             if self.free_one_empty() {

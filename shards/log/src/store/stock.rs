@@ -77,16 +77,16 @@ impl Stock {
         let stock = self.clone();
         let prepare = async move {
             let Stock { shard, budget, .. } = &*stock;
-            let has_room = || budget.used_bytes() + slab_bytes as u64 <= budget.target_bytes();
-            while stock.bytes() < wanted_bytes && has_room() {
+            let has_space = || budget.used_bytes() + slab_bytes as u64 <= budget.target_bytes();
+            while stock.bytes() < wanted_bytes && has_space() {
                 let buf = shard.bulk_buffer(slab_bytes);
                 let has_commits = Disk::all(shard).iter().any(Disk::has_commits);
                 let prepared = match is_needed {
                     true => shard.blocking(|| buf.faulted_in()).await,
                     false => shard.when_idle(move || buf.faulted_in_background(has_commits)).await,
                 };
-                // Another shard may have used the room meanwhile.
-                let Some(buf) = prepared.ok().filter(|_| has_room()) else { break };
+                // Another shard may have used the space meanwhile.
+                let Some(buf) = prepared.ok().filter(|_| has_space()) else { break };
                 stock.add(buf);
             }
             stock.is_preparing[usize::from(is_needed)].set(false);

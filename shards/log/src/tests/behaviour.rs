@@ -40,7 +40,7 @@ fn committed_batches_are_read_at_once_and_no_file_exists_before_a_block_is_full(
 }
 
 #[test]
-fn ranges_limits_and_room_are_kept() {
+fn ranges_limits_and_space_are_kept() {
     rt::sim::run(2, |shard| async move {
         let bench = bench(shard, LogOptions::default()).await;
         let partition = bench.open(0, small_segments()).await;
@@ -479,7 +479,7 @@ fn the_disk_is_given_few_staged_batches_at_once() {
             let bench = bench(shard.clone(), LogOptions::default()).await;
             let config = SegmentConfig { segment_bytes: 1 << 30, ..small_segments() };
             let (one, other) = (bench.open(0, config.clone()).await, bench.open(1, config).await);
-            // Room is made after the first batch was asked for.
+            // Space is preallocated after the first batch was asked for.
             one.pipeline(&[600_000], 1, 1, false).await;
             other.pipeline(&[3_000_000], 1, 1, false).await;
             shard.sleep(Duration::from_secs(1)).await;

@@ -24,7 +24,7 @@ fn a_round_takes_corrupt_batches_from_the_wal() {
         rt::sim::run(1, move |shard| async move {
             let bench = bench(&shard, 1 << 20).await;
             let partition = bench.open(0, SegmentConfig::default()).await;
-            // The first long batch makes room for staging.
+            // The first long batch preallocates space for staging.
             partition.pipeline(&[20_000], 1, 1, false).await;
             shard.sleep(Duration::from_secs(1)).await;
             assert_eq!(partition.pipeline(&[500, 20_000, 500, 9_000], 1, 4, false).await, 1);

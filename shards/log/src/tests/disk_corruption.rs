@@ -415,7 +415,7 @@ fn what_a_full_disk_has_not_synced_is_written_again() {
 
 /// Space that is taken ahead is a convenience: what must be written comes first.
 #[test]
-fn no_room_is_made_for_staging_on_a_disk_that_is_short() {
+fn nothing_is_preallocated_for_staging_on_a_disk_that_is_short() {
     for (disk_bytes, is_short) in [(64 << 20, true), (256 << 20, false)] {
         let sim = Simulation::new(5, SimOptions { disk_bytes, ..SimOptions::default() });
         let staged = Rc::new(Cell::new(None));

@@ -6,7 +6,7 @@ use super::*;
 /// Segments with batches, elections and control entries between them, and staged batches.
 async fn mixed(bench: &Bench) -> Partition {
     let partition = bench.open(0, small_segments()).await;
-    // There is no room for staging before the first one was asked for.
+    // There is no space for staging before the first one was asked for.
     partition.pipeline(&[6_000], 1, 1, false).await;
     bench.context.shard.sleep(std::time::Duration::from_secs(1)).await;
     for n in 0..40 {
@@ -16,7 +16,7 @@ async fn mixed(bench: &Bench) -> Partition {
             _ => {}
         }
         partition.batch(2, 1_500, n);
-        // So that there is room for them.
+        // So that there is space for them.
         bench.context.shard.sleep(std::time::Duration::from_millis(100)).await;
         partition.pipeline(&[6_000, 100, 6_000], n, 1 + n as usize % 3, false).await;
     }

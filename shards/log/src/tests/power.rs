@@ -159,7 +159,7 @@ fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
         }
     };
     let node = sim.add_node("broker", 1, main);
-    let roomy = sim.disk(node).space().total_bytes;
+    let with_space = sim.disk(node).space().total_bytes;
     for incarnation in 0..12 {
         let mut limit = Duration::from_secs(3);
         if incarnation % 4 == 2 {
@@ -178,7 +178,7 @@ fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
         if !keeps {
             check_sealed(&sim, node, &durable);
         }
-        sim.disk(node).set_capacity(roomy);
+        sim.disk(node).set_capacity(with_space);
         sim.restart(node);
     }
     sim.run_for(Duration::from_millis(if keeps { 50 } else { 300 }));

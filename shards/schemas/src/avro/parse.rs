@@ -306,8 +306,8 @@ fn logical(json: &Json, kind: &Kind) -> Option<Logical> {
             let precision = json.get("precision")?.as_number()?;
             let scale = json.get("scale").map_or(Some(0), Json::as_number)?;
             let is_valid = (1..=DIGITS_MAX).contains(&precision) && scale <= precision;
-            let has_room = !matches!(kind, Kind::Fixed(size) if !(1..=DIGITS_MAX).contains(size));
-            return (is_valid && has_room).then_some(Logical::Decimal { precision, scale });
+            let has_space = !matches!(kind, Kind::Fixed(size) if !(1..=DIGITS_MAX).contains(size));
+            return (is_valid && has_space).then_some(Logical::Decimal { precision, scale });
         }
         ("uuid", Kind::Fixed(16)) => return Some(Logical::Uuid),
         ("duration", Kind::Fixed(12)) => return Some(Logical::Duration),

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use net::{ErrorCode, StrBytes};
 
 use crate::api::errors::Refusal;
-use crate::queues::delivery::Room;
+use crate::queues::delivery::ResponseBudget;
 use crate::queues::window::{Acknowledgement, Verdict, Wanted};
 
 /// A request of a share session.
@@ -25,7 +25,7 @@ pub(crate) struct ShareRequest {
 pub(crate) struct Fetch {
     pub named: Vec<PartitionId>,
     pub forgotten: BTreeSet<PartitionId>,
-    pub room: Room,
+    pub budget: ResponseBudget,
     pub max_wait: Duration,
 }
 
@@ -83,7 +83,11 @@ impl ShareRequest {
         let fetch = Fetch {
             named: named.collect(),
             forgotten,
-            room: Room { wanted, bytes: body.max_bytes.max(0) as usize, is_empty: true },
+            budget: ResponseBudget {
+                wanted,
+                bytes: body.max_bytes.max(0) as usize,
+                is_empty: true,
+            },
             max_wait: Duration::from_millis(body.max_wait_ms.max(0) as u64),
         };
         Ok(share_request!(body, Some(fetch)))

@@ -32,7 +32,7 @@ use crate::api::software::is_librdkafka;
 use crate::api::{quotas, Caller};
 use crate::config::group_settings::GroupSettings;
 use crate::fetch::sessions::TopicKey;
-use crate::queues::delivery::{self, Room};
+use crate::queues::delivery::{self, ResponseBudget};
 use crate::queues::window::Holder;
 use crate::queues::{busy_members, Queues};
 use crate::shard::Broker;
@@ -243,29 +243,29 @@ impl Handler<'_> {
         shards: ByShard,
         fetch: Fetch,
     ) {
-        let (broker, shard, mut room) = (self.broker, self.broker.shard(), fetch.room);
+        let (broker, shard, mut budget) = (self.broker, self.broker.shard(), fetch.budget);
         let burst = quotas::Quota::of(broker, self.request, Rate::Fetch)
             .map_or(u32::MAX, |it| it.burst() as u32);
-        room.bytes =
-            room.bytes.min(broker.metadata().config().fetch_max_bytes.min(burst.max(1)) as usize);
+        budget.bytes =
+            budget.bytes.min(broker.metadata().config().fetch_max_bytes.min(burst.max(1)) as usize);
         let session_end = self.request.context.session_end.get();
         let is_busy = self.fetches_in_turn && busy_members::is_busy_elsewhere(broker, holder);
         let max_wait =
             if is_busy { fetch.max_wait.min(busy_members::WAIT) } else { fetch.max_wait };
         let deadline = (shard.now() + max_wait).min(session_end.unwrap_or(rt::Instant::FAR));
-        for round in (0_u64..).take_while(|_| !room.is_full()) {
+        for round in (0_u64..).take_while(|_| !budget.is_full()) {
             let Ok(memory) =
-                shard.timeout(MEMORY_WAIT, broker.network().memory.grant(room.bytes)).await
+                shard.timeout(MEMORY_WAIT, broker.network().memory.grant(budget.bytes)).await
             else {
                 return;
             };
-            let room = Room { bytes: room.bytes.min(memory.bytes()), ..room };
+            let budget = ResponseBudget { bytes: budget.bytes.min(memory.bytes()), ..budget };
             // The grant only limits the response. Each partition reserves what it expects to read.
             drop(memory);
             if self.is_revoked(holder, partitions, &shards) {
                 return;
             }
-            if self.acquire(holder, partitions, &shards, room).await || shard.now() >= deadline {
+            if self.acquire(holder, partitions, &shards, budget).await || shard.now() >= deadline {
                 return;
             }
             if round > 0 {
@@ -308,10 +308,10 @@ impl Handler<'_> {
         holder: &Holder,
         partitions: &[PartitionId],
         shards: &ByShard,
-        mut room: Room,
+        mut budget: ResponseBudget,
     ) -> bool {
         for (shard, own) in shards {
-            if room.is_full() {
+            if budget.is_full() {
                 break;
             }
             for (slot, _) in own {
@@ -323,10 +323,10 @@ impl Handler<'_> {
             let (member, own) = (holder.clone(), own.clone());
             let acquiring = self
                 .broker
-                .call(*shard, move |broker| delivery::acquire(broker, member, own, room));
+                .call(*shard, move |broker| delivery::acquire(broker, member, own, budget));
             let (deliveries, left) = acquiring.await;
-            self.memory.set(self.memory.bytes() + room.bytes - left.bytes);
-            room = left;
+            self.memory.set(self.memory.bytes() + budget.bytes - left.bytes);
+            budget = left;
             for (slot, delivery) in deliveries {
                 if self.fetches_in_turn && delivery.as_ref().is_ok_and(|it| it.has_followers) {
                     busy_members::announce(self.broker, holder);
@@ -344,7 +344,7 @@ impl Handler<'_> {
             .values()
             .flat_map(BTreeMap::values)
             .filter_map(|it| it.fetch_error);
-        !room.is_empty || errors.any(|error| error != ErrorCode::UnknownTopicOrPartition)
+        !budget.is_empty || errors.any(|error| error != ErrorCode::UnknownTopicOrPartition)
     }
 
     fn partition(&mut self, (topic, number): PartitionId) -> &mut SharePartition {

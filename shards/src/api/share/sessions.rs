@@ -98,11 +98,11 @@ impl Session {
             (broker.shard().common(Arc::<NodeSessions>::default), &broker.state_limits().groups);
         let user = context.holder(state_limit.holders());
         if !state_limit.admits_for(SESSION_BYTES + group.len(), Claimant::Known, user) {
-            return Err(no_room(state_limit.setting()));
+            return Err(no_space(state_limit.setting()));
         }
         let counted =
             node.open.try_update(Relaxed, Relaxed, |open| (open < most).then_some(open + 1));
-        counted.map_err(|_| no_room("group.share.max.share.sessions"))?;
+        counted.map_err(|_| no_space("group.share.max.share.sessions"))?;
         let mut memory = state_limit.share(0);
         user.into_iter().for_each(|user| memory.grow_for(user));
         memory.set(SESSION_BYTES + group.len());
@@ -132,7 +132,7 @@ impl Session {
             Claimant::Known,
             self.memory.holder(),
         ) {
-            return Err(no_room(state_limit.setting()));
+            return Err(no_space(state_limit.setting()));
         }
         self.partitions.retain(|partition| !forgotten.contains(partition));
         self.partitions.extend(&new);
@@ -157,7 +157,7 @@ impl Drop for Session {
     }
 }
 
-fn no_room(setting: &str) -> Refusal {
+fn no_space(setting: &str) -> Refusal {
     let message =
         format!("The broker has reached {setting}; raise that setting, or run fewer consumers.");
     Refusal::new(ErrorCode::ShareSessionLimitReached, message)

@@ -41,7 +41,7 @@ impl CoordinatorLog for Void {
     fn log_start(&self) -> i64 {
         0
     }
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         true
     }
     fn batch_max_bytes(&self) -> usize {
@@ -282,7 +282,7 @@ fn other_kinds_of_coordinator_are_refused() {
 }
 
 #[test]
-fn a_group_that_cannot_be_made_room_for_is_asked_for_again() {
+fn a_group_for_which_there_is_no_space_is_asked_for_again() {
     sim(|shard| async move {
         let node = Node::new(shard);
         *node.cluster.failing.borrow_mut() = Some(SubmitError::Unavailable("election".into()));

@@ -59,7 +59,7 @@ async fn add(
     partitions: Vec<TopicPartition>,
     verify_only: bool,
 ) -> Result<(), TransactionError> {
-    if !verify_only && !has_room_for(broker, producer, &partitions).await {
+    if !verify_only && !has_space_for(broker, producer, &partitions).await {
         // The client tries again until producers have expired.
         return Err(TransactionError::Unavailable);
     }
@@ -71,7 +71,7 @@ async fn add(
 
 /// Each partition remembers the producer of a marker, also without any records. Near `producers_max`, only
 /// the replicas on this node that do not know the producer yet count.
-async fn has_room_for(broker: &Broker, producer: Producer, partitions: &[TopicPartition]) -> bool {
+async fn has_space_for(broker: &Broker, producer: Producer, partitions: &[TopicPartition]) -> bool {
     let (state_limit, image) = (&broker.state_limits().producers, broker.image());
     if state_limit.used() + partitions.len() as u64 <= state_limit.max() {
         return true;

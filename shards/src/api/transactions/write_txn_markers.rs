@@ -90,8 +90,8 @@ async fn write(
 ) -> Result<(), ErrorCode> {
     let partition = broker.partition_table().find(group)?;
     let status = partition.borrow().producers().status(decision.producer.id);
-    let lacks_room = status.is_none() && !broker.state_limits().producers.admits(1, Claimant::New);
-    if lacks_room || partition.borrow().config().link.is_some() {
+    let lacks_space = status.is_none() && !broker.state_limits().producers.admits(1, Claimant::New);
+    if lacks_space || partition.borrow().config().link.is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     if must_bump

@@ -38,7 +38,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const LAST_REQUESTS: Duration = Duration::from_secs(900);
 /// How often a caller looks whether the node is still there.
 const LIVENESS_CHECK: Duration = Duration::from_millis(200);
-/// A response has room for this many states, and for the partitions that are behind then.
+/// A response has space for this many states, and for the partitions that are behind then.
 const STATES_MAX: usize = 100_000;
 /// Of the partitions that are behind, only the first ones have a reason.
 const REASONS_MAX: usize = 8;

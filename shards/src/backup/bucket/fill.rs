@@ -143,7 +143,7 @@ struct Fill<'a> {
     restore: &'a Restore,
     source: &'a Catalog,
     problem: Option<String>,
-    /// Partitions and producer ids of transactions that had no room for an abort marker among lost offsets.
+    /// Partitions and producer ids of transactions that had no space for an abort marker among lost offsets.
     unended: BTreeSet<(PartitionKey, i64)>,
 }
 

@@ -119,9 +119,9 @@ impl Upload<'_> {
             let (mut bytes, bytes_max) =
                 (0, REWRITTEN_AT_ONCE * self.bucket.options.sizes.object_bytes);
             let belongs = |entry: &&Entry| {
-                let has_room = bytes < bytes_max;
+                let has_space = bytes < bytes_max;
                 bytes += entry.bytes;
-                has_room && is_due(entry)
+                has_space && is_due(entry)
             };
             let count = manifest.segments[first..].iter().take_while(belongs).count();
             let offsets = manifest.segments[first].base.max(job.state.start)
@@ -253,7 +253,7 @@ impl Upload<'_> {
         let mut written = Written { entries: Vec::new(), epoch: -1, outcome: Ok(()) };
         let (mut epoch, failed) = (-1, Rc::new(Cell::new(false)));
         while !offsets.is_empty() && written.outcome.is_ok() {
-            let room = self.segments.acquire(1).await;
+            let permit = self.segments.acquire(1).await;
             let has_time = self.has_time() && self.bucket.upload_at.get() < self.until.get();
             if failed.get() || (may_stop && !has_time) {
                 break;
@@ -276,7 +276,7 @@ impl Upload<'_> {
             self.pay(entry.bytes);
             let (sending, failed) = (upload::send(self.broker.clone(), object), failed.clone());
             let sent = async move {
-                let (_room, sent) = (room, sending.await);
+                let (_permit, sent) = (permit, sending.await);
                 failed.set(failed.get() || sent.is_err());
                 sent
             };

@@ -249,9 +249,9 @@ async fn plan(
     };
     let (image, settings) = (broker.image(), broker.options().settings.clone());
     let able = broker.cluster().nodes_that(NodeView::may_receive);
-    let room = |node| Some((node, broker.nodes().room_of(node)?));
+    let headroom = |node| Some((node, broker.nodes().headroom_of(node)?));
     let budget = Budget {
-        rooms: image.brokers().filter_map(|node| room(node.id)).collect(),
+        headrooms: image.brokers().filter_map(|node| headroom(node.id)).collect(),
         ..Budget::default()
     };
     let pace = Pace::Step { moves_max, bytes_max, now_ms: broker.shard().wall_ms() };

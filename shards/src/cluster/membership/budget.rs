@@ -10,11 +10,11 @@ use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 
 use super::draining::partitions_on;
 use crate::cluster::placement::Budget;
-use crate::shard::disks::room::{self, Room};
+use crate::shard::disks::headroom::{self, Headroom};
 use crate::shard::replicas::survey::Survey;
 use crate::shard::Broker;
 
-/// Between two attempts to place the replicas of a node, while there is no room for them.
+/// Between two attempts to place the replicas of a node, while there is no space for them.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 pub(crate) type Moves = Vec<(GroupId, Assignment)>;
@@ -38,13 +38,16 @@ impl Budget {
     /// `survey` has asked for `groups`, which include all that are being reassigned.
     pub(crate) fn of(broker: &Broker, survey: &Survey, groups: &[GroupId]) -> Budget {
         let (image, nodes, now) = (broker.image(), broker.nodes(), broker.shard().now());
-        let room = |node| match nodes.rooms().is_backing_off(node, now) {
-            true => Some((node, Room::NONE)),
-            false => Some((node, nodes.room_of(node)?)),
+        let headroom = |node| match nodes.headrooms().is_backing_off(node, now) {
+            true => Some((node, Headroom::NONE)),
+            false => Some((node, nodes.headroom_of(node)?)),
         };
-        let mut rooms: BTreeMap<_, _> = image.brokers().filter_map(|it| room(it.id)).collect();
+        let mut headrooms: BTreeMap<_, _> =
+            image.brokers().filter_map(|it| headroom(it.id)).collect();
         for copy in copies(&image, survey) {
-            rooms.entry(copy.node).and_modify(|room| *room = room.after(copy.missing_bytes));
+            headrooms
+                .entry(copy.node)
+                .and_modify(|headroom| *headroom = headroom.after(copy.missing_bytes));
         }
         let size = |group: &GroupId| {
             let replicas = &image.partition_by_group(*group)?.partition.replicas;
@@ -52,7 +55,7 @@ impl Budget {
             let is_untold = !replicas.iter().any(|it| nodes.is_alive(it.node));
             Some((*group, survey.bytes(*group).or(is_untold.then_some(0))?))
         };
-        Budget { rooms, sizes: groups.iter().filter_map(size).collect() }
+        Budget { headrooms, sizes: groups.iter().filter_map(size).collect() }
     }
 }
 
@@ -72,9 +75,9 @@ pub(super) fn copies<'a>(image: &'a Image, survey: &Survey) -> Vec<Incoming<'a>>
     copies
 }
 
-/// Whether `plan` would take replicas off a node if there were room, and the last attempt is long enough ago.
+/// Whether `plan` would take replicas off a node if there were space, and the last attempt is long enough ago.
 pub(super) fn is_due(broker: &Broker, node: NodeId, plan: impl Fn(Budget) -> Moves) -> bool {
-    let unplaced = broker.nodes().rooms().unplaced(node, broker.shard().now());
+    let unplaced = broker.nodes().headrooms().unplaced(node, broker.shard().now());
     unplaced.is_none_or(|age| age >= RETRY_AFTER) && !plan(Budget::default()).is_empty()
 }
 
@@ -89,7 +92,7 @@ pub(super) async fn plan_off(
     let knows_sizes = groups.iter().all(|group| budget.sizes.contains_key(group));
     let moves = plan(budget);
     if moves.is_empty() && knows_sizes && !plan(Budget::default()).is_empty() {
-        room::announce_unplaced(broker, node).await;
+        headroom::announce_unplaced(broker, node).await;
     }
     moves
 }

@@ -37,7 +37,7 @@ pub(crate) enum Obstacle {
     #[error("there is no free node in a suitable rack for {}", counted(*.0, "partition"))]
     NoTarget(usize),
     #[error("the other nodes have too little free disk space")]
-    NoRoom,
+    NoSpace,
 }
 
 /// The nodes as this one sees them.
@@ -121,8 +121,8 @@ fn obstacle(broker: &Broker, image: &Image, node: NodeId) -> Option<Obstacle> {
         return None;
     }
     let view = View::of(broker, image, broker.nodes().unreachable(image).0)?;
-    let no_room = broker.nodes().rooms().unplaced(node, broker.shard().now());
-    view.outage(node).or(no_room.map(|_| Obstacle::NoRoom)).or_else(|| view.stuck(node))
+    let no_space = broker.nodes().headrooms().unplaced(node, broker.shard().now());
+    view.outage(node).or(no_space.map(|_| Obstacle::NoSpace)).or_else(|| view.stuck(node))
 }
 
 async fn reassign(broker: &Broker, node: NodeId) {

@@ -157,9 +157,9 @@ fn member_step(
         }
     }
     let is_known = |replica: &u64| now.voters.contains(replica) || now.learners.contains(replica);
-    let has_room = image.format_level() >= SCALING_LEVEL
+    let has_space = image.format_level() >= SCALING_LEVEL
         || now.voters.len() + now.learners.len() < raft::REPLICAS_MAX;
-    let new = members.iter().find(|replica| has_room && !is_known(&replica.0))?;
+    let new = members.iter().find(|replica| has_space && !is_known(&replica.0))?;
     Some(vec![MembershipStep::Learner(*new)])
 }
 

@@ -14,7 +14,7 @@ use net::text::counted;
 use super::budget::{copies, Incoming, Moves};
 use super::pace::changes_nodes;
 use crate::shard::controller::submission;
-use crate::shard::disks::room::{Margin, Room};
+use crate::shard::disks::headroom::{Headroom, Margin};
 use crate::shard::replicas::survey::Survey;
 use crate::shard::Broker;
 
@@ -37,7 +37,7 @@ pub(crate) async fn follow(broker: Broker) {
         let count = counted(moves.len(), "reassignment");
         match submission::reassign(&broker, moves).await {
             Ok(_) => {
-                broker.nodes().rooms().back_off(node, broker.shard().now());
+                broker.nodes().headrooms().back_off(node, broker.shard().now());
                 tracing::warn!(
                     "node {node} has too little free disk space for its new replicas: cancelling {count}; enlarge \
                      its disk, or choose another node"
@@ -57,17 +57,20 @@ fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeI
         }
     }
     by_node.into_iter().find_map(|(node, mut copies)| {
-        let mut room = broker.nodes().room_of(node)?;
+        let mut headroom = broker.nodes().headroom_of(node)?;
         // While there is space, the replicas that are leaving may be deleted in time.
-        if room.keeps(Margin::Least) {
+        if headroom.keeps(Margin::Least) {
             let leaving_bytes = leaving_bytes(surveyed, survey, node);
-            room = Room { spare_bytes: room.spare_bytes.saturating_add(leaving_bytes), ..room };
+            headroom = Headroom {
+                spare_bytes: headroom.spare_bytes.saturating_add(leaving_bytes),
+                ..headroom
+            };
         }
         copies.sort_by_key(|copy| Reverse(copy.missing_bytes));
         let mut missing_bytes: u64 = copies.iter().map(|copy| copy.missing_bytes).sum();
         let mut moves = Moves::new();
         for copy in copies {
-            if room.after(missing_bytes).keeps(Margin::Least) {
+            if headroom.after(missing_bytes).keeps(Margin::Least) {
                 break;
             }
             if let Some(nodes) = without(broker, &image, survey, &copy) {

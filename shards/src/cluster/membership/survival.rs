@@ -1,6 +1,6 @@
 //! Whether the cluster would go on if a rack were lost now, as this node sees it. Any shard.
 //!
-//! Only replicas count that are in sync, on nodes that are up and have room. So the result for the other racks is no while one is down,
+//! Only replicas count that are in sync, on nodes that are up and have space. So the result for the other racks is no while one is down,
 //! and until it has caught up.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! New assignments for existing partitions: with another node in place of one, or with more nodes.
 //!
 //! Each result counts in the [`Spread`], so the partitions of one plan go to different nodes. None
-//! means that no node of `able` is suitable and has room. Pure; any shard.
+//! means that no node of `able` is suitable and has space. Pure; any shard.
 
 use metadata::{Assignment, GroupId, NodeId, Partition};
 

@@ -102,7 +102,7 @@ impl Placer<'_> {
             *topic_leads.entry(nodes[0]).or_default() += 1;
             nodes.into_iter().for_each(|node| *topic_replicas.entry(node).or_default() += 1);
         }
-        // All leaders first, so that the followers go where the leaders have left room.
+        // All leaders first, so that the followers go where the leaders have left space.
         let lead = |_| {
             let rank = |at: &&usize| {
                 let node = brokers[**at];

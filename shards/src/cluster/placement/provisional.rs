@@ -51,7 +51,7 @@ pub(crate) fn more_partitions(image: &Image, topics: Vec<MorePartitions>) -> Com
     marked(image, Command::CreatePartitions { topics }, |_| Some(1))
 }
 
-/// Whether a mark can be removed, or a move would be planned if all nodes were up and had room.
+/// Whether a mark can be removed, or a move would be planned if all nodes were up and had space.
 pub(crate) fn has_work(image: &Image) -> bool {
     if image.provisional().is_empty() {
         return false;
@@ -159,9 +159,9 @@ impl<'a> Marked<'a> {
     ) -> Option<PlannedMove> {
         let group = partition.group;
         let from = partition.wanted_nodes();
-        let has_room = |node: &NodeId| spread.budget.stays_within(FILL_MAX, group, *node);
+        let has_space = |node: &NodeId| spread.budget.stays_within(FILL_MAX, group, *node);
         let free = able.iter().copied().filter(|node| !from.contains(node));
-        let free = Vec::from_iter(free.filter(has_room));
+        let free = Vec::from_iter(free.filter(has_space));
         let replicas = usize::from(self.mark.replicas);
         if from.len() < replicas && replicas <= from.len() + free.len() {
             // Otherwise the seed would lead all partitions. A spare must stay last.

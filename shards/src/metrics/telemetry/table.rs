@@ -123,17 +123,17 @@ impl Table {
     ) -> bool {
         let is_new = !self.remove(name, id);
         let user = self.users.entry(name.to_owned()).or_default();
-        let room = (USER_MAX_BYTES - user.size_bytes).min(NODE_MAX_BYTES - self.size_bytes);
+        let space = (USER_MAX_BYTES - user.size_bytes).min(NODE_MAX_BYTES - self.size_bytes);
         let text = metadata::base64url(id);
         let owner =
             Labels::of(&[("user", name), ("client_id", &client_id), ("client_instance_id", &text)]);
         let (mut size_bytes, count) = (INSTANCE_BYTES + owner.as_str().len(), series.len());
         series.retain(|it| {
             let more = series_bytes(&owner, it);
-            (size_bytes + more <= room).then(|| size_bytes += more).is_some()
+            (size_bytes + more <= space).then(|| size_bytes += more).is_some()
         });
         self.dropped += dropped + (count - series.len()) as u64;
-        if size_bytes > room {
+        if size_bytes > space {
             return false;
         }
         user.size_bytes += size_bytes;

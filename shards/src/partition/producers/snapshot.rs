@@ -39,7 +39,7 @@ const MARK_BYTES: usize = 8 + 8;
 const PRODUCER_BYTES: usize = 8 + 2 + 1 + 8 + 8 + 4 + 8;
 const BATCH_BYTES: usize = 4 + 4 + 8 + 8 + 8;
 
-/// A chunk with less room may not have room for a single producer.
+/// A chunk with less space may not have space for a single producer.
 pub(crate) const CHUNK_MIN_BYTES: usize = HEAD_BYTES
     + VALIDATION_BYTES
     + TIME_MARKS_MAX * MARK_BYTES
@@ -115,8 +115,8 @@ struct Changed {
     aborted: Vec<u8>,
 }
 
-/// The changes after an entry that fit into `room` bytes, and the last entry among them if more follow.
-fn changed(states: &ProducerStates, mut after: Index, room: usize) -> (Changed, Option<Index>) {
+/// The changes after an entry that fit into `space` bytes, and the last entry among them if more follow.
+fn changed(states: &ProducerStates, mut after: Index, space: usize) -> (Changed, Option<Index>) {
     let mut producers =
         states.by_last_use.range((Bound::Excluded(after), Bound::Unbounded)).peekable();
     let all = &states.aborted.entries;
@@ -135,7 +135,7 @@ fn changed(states: &ProducerStates, mut after: Index, room: usize) -> (Changed, 
         let ended = aborted.next_if(|(index, _)| *index == next);
         let bytes = producer.map_or(0, |(_, it)| PRODUCER_BYTES + it.window.len() * BATCH_BYTES)
             + ended.map_or(0, |_| ABORTED_BYTES);
-        if out.producers.len() + out.aborted.len() + bytes > room {
+        if out.producers.len() + out.aborted.len() + bytes > space {
             return (out, Some(after));
         }
         if let Some((id, committed)) = producer {

@@ -231,7 +231,8 @@ impl Window {
         let again =
             self.runs_in(offsets).filter(|run| run.is_free()).map(|run| run.offsets.clone());
         let new = Some(self.end()..end).into_iter();
-        let all = again.chain(new.filter(move |it| it.start >= start && self.room(rules) > 0));
+        let all =
+            again.chain(new.filter(move |it| it.start >= start && self.capacity_left(rules) > 0));
         all.map(move |it| it.start.max(start)..it.end.min(end)).filter(|it| !it.is_empty())
     }
 
@@ -317,9 +318,9 @@ impl Window {
         if let Some(run) = self.runs_in(from..i64::MAX).find(|run| run.is_free()) {
             return Some((run.delivery_count, run.offsets.start.max(from)..run.offsets.end));
         }
-        let (rules, room) = (taking.rules, self.room(taking.rules));
-        let most = if taking.wanted.is_exact { room } else { room + rules.window_limit };
-        (room > 0).then(|| (0, self.end()..(self.end() + most).min(rules.due_end)))
+        let (rules, remaining) = (taking.rules, self.capacity_left(taking.rules));
+        let most = if taking.wanted.is_exact { remaining } else { remaining + rules.window_limit };
+        (remaining > 0).then(|| (0, self.end()..(self.end() + most).min(rules.due_end)))
     }
 
     /// Event: a member has acknowledged records. All acknowledgements take effect, or none. `renewed` is the end of a

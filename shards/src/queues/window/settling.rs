@@ -98,10 +98,10 @@ impl Window {
 
     /// As many as the limit allows. An ordered record is scheduled when its key is known.
     fn schedule_loaded(&mut self, now: Instant, rules: Rules) {
-        let room = rules.waiting_limit.saturating_sub(self.waiting.entries());
+        let remaining = rules.waiting_limit.saturating_sub(self.waiting.entries());
         let loaded = self.waiting.ranges(self.read_end).flat_map(|(offsets, _)| offsets);
         let loaded = loaded.take_while(|it| !rules.is_ordered && *it < self.loaded_end);
-        for offset in Vec::from_iter(loaded.take(room)) {
+        for offset in Vec::from_iter(loaded.take(remaining)) {
             self.schedule((offset, None), now, rules);
             self.read_end = offset + 1;
         }
@@ -122,9 +122,9 @@ impl Window {
     }
 
     fn refill(&mut self, now: Instant, rules: Rules) -> bool {
-        let room = rules.window_limit - self.sum_of(Run::is_unfinished);
+        let remaining = rules.window_limit - self.sum_of(Run::is_unfinished);
         let mut added = 0;
-        while added < room {
+        while added < remaining {
             let Some((offset, key)) = self.waiting.take_ready() else { break };
             let Some(count) = self.waiting.count_of(offset) else {
                 key.inspect(|key| self.follow(*key, offset, now, rules));
@@ -140,7 +140,7 @@ impl Window {
     }
 
     /// How many more new offsets the window may take.
-    pub(super) fn room(&self, rules: Rules) -> i64 {
+    pub(super) fn capacity_left(&self, rules: Rules) -> i64 {
         match rules.is_sparse() {
             _ if self.end() >= rules.due_end => 0,
             _ if rules.is_ordered || self.is_full(rules) => 0,
@@ -167,8 +167,8 @@ impl Window {
 
     /// The offsets from whose start keys are to be read, if an ordered window has fewer available records than `wanted`.
     pub(crate) fn next_unread(&self, wanted: usize, rules: Rules) -> Option<Range<i64>> {
-        let has_room = self.waiting.entries() < rules.waiting_limit;
-        if !rules.is_ordered || !has_room || self.unstored_skip.is_some() {
+        let has_space = self.waiting.entries() < rules.waiting_limit;
+        if !rules.is_ordered || !has_space || self.unstored_skip.is_some() {
             return None;
         }
         let available = self.sum_of(Run::is_free) as usize + self.waiting.ready();

@@ -1,4 +1,4 @@
-//! The records of a window that wait: for a retry, for an earlier record of their key, or for room.
+//! The records of a window that wait: for a retry, for an earlier record of their key, or for space.
 //!
 //! They are *parked*: they take no place among the window's runs, so no event visits them. A parked
 //! record goes from its key's chain through a timer to `ready`, and skips the steps that it does
@@ -36,7 +36,7 @@ pub(super) struct Waiting {
     /// Those that have ended, each with the version of the window that says so, ascending.
     ended: VecDeque<(u64, Key, i64)>,
     timers: BTreeSet<(Instant, Entry)>,
-    /// They wait only for room.
+    /// They wait only for space.
     ready: BTreeSet<Entry>,
 }
 

@@ -49,8 +49,8 @@ impl InternalPartition {
     }
 }
 
-/// Records for which no client waits are written only if the log has this much room.
-const ROOM_BYTES: u64 = 64 << 10;
+/// Records for which no client waits are written only if the log has this much space.
+const SPACE_BYTES: u64 = 64 << 10;
 
 impl CoordinatorLog for InternalPartition {
     fn topics_are_known(&self) -> LocalFuture<()> {
@@ -103,8 +103,8 @@ impl CoordinatorLog for InternalPartition {
         self.partition.borrow().log_start()
     }
 
-    fn has_room(&self) -> bool {
-        self.wal.has_data_room(ROOM_BYTES)
+    fn has_space(&self) -> bool {
+        self.wal.has_data_space(SPACE_BYTES)
     }
 
     fn trusts_clock(&self) -> bool {

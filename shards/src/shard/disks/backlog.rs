@@ -25,7 +25,7 @@ const INTERVAL_PER_REPLICA: Duration = Duration::from_micros(100);
 /// Compaction's speed is averaged over this time, and it counts as stopped if it has read nothing in
 /// it. A shorter time would take the syncs between two segments for a stop.
 const SPEED_WINDOW: Duration = Duration::from_secs(10);
-/// Producers that leave the disk room for this long are never slowed down.
+/// Producers that leave the disk space for this long are never slowed down.
 const SOON: Duration = Duration::from_secs(600);
 /// Transactions and backups block compaction routinely. This exceeds the default limit of a transaction.
 const BLOCKED_TOO_LONG: Duration = Duration::from_secs(20 * 60);
@@ -39,9 +39,9 @@ pub(crate) struct Backlog {
     pub running: RefCell<BTreeSet<GroupId>>,
     /// The replicas whose last compaction pass was due, but has failed or could not begin.
     pub refused: RefCell<BTreeSet<GroupId>>,
-    /// Whether a disk has too little room for the pause between compaction passes.
+    /// Whether a disk has too little space for the pause between compaction passes.
     pub is_pressing: Cell<bool>,
-    /// The replicas that have been blocked for long, or on a disk that lacks the room for that.
+    /// The replicas that have been blocked for long, or on a disk that lacks the headroom for that.
     pub blocked: RefCell<Vec<GroupId>>,
     pub slowing: Slowing,
 }
@@ -158,19 +158,20 @@ impl Directory {
         let stuck = replicas.iter().filter(|it| it.blocked_bytes > 0 && it.ready_bytes == 0);
         let since = |group| self.blocked_since.get(&group).copied().unwrap_or(now);
         self.blocked_since = stuck.map(|it| (it.group, since(it.group))).collect();
-        let lacks_room = self.ledger.is_pressing(self.ledger.balance(Account::Blocked));
-        let timeout = if lacks_room { SPEED_WINDOW } else { BLOCKED_TOO_LONG };
+        let lacks_space = self.ledger.is_pressing(self.ledger.balance(Account::Blocked));
+        let timeout = if lacks_space { SPEED_WINDOW } else { BLOCKED_TOO_LONG };
         let long = self.blocked_since.iter().filter(|(_, since)| now >= **since + timeout);
         long.map(|(group, _)| *group).collect()
     }
 
     /// The bytes a second that the producers of these replicas may write, if that is limited.
     ///
-    /// Compaction is behind from when its backlog exceeds the room, and so has the highest debt, until
-    /// it is half of the room. Producers may then use up the room in the time that the backlog takes.
+    /// Compaction is behind from when its backlog exceeds the headroom, and so has the highest debt, until
+    /// it is half of the headroom. Producers may then use up the headroom in the time that the backlog takes.
     fn rates(&mut self, replicas: &[&Replica], now: Instant) -> Vec<(GroupId, f64)> {
-        let (backlog, room) = (self.ledger.balance(Account::Compaction), self.ledger.room_bytes());
-        let is_behind = backlog > if self.behind.is_empty() { room } else { room / 2 };
+        let (backlog, headroom) =
+            (self.ledger.balance(Account::Compaction), self.ledger.headroom_bytes());
+        let is_behind = backlog > if self.behind.is_empty() { headroom } else { headroom / 2 };
         let Some(speed) = self.speed(now).filter(|_| is_behind) else {
             self.behind.clear();
             return Vec::new();
@@ -180,7 +181,7 @@ impl Directory {
         };
         let limited = Vec::from_iter(replicas.iter().filter(is_limited));
         self.behind = limited.iter().map(|it| it.group).collect();
-        let rate = room as f64 / (backlog as f64 / speed).min(SOON.as_secs_f64());
+        let rate = headroom as f64 / (backlog as f64 / speed).min(SOON.as_secs_f64());
         // An even share spares a light producer whose partition only waits behind a busy one.
         let even = 1.0 / self.ledger.balance(Account::Replicas).max(1) as f64;
         let share = |replica: &Replica| even.max(replica.ready_bytes as f64 / backlog as f64);

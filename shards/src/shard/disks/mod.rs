@@ -3,11 +3,11 @@
 pub(crate) mod backlog;
 pub(crate) mod cordons;
 pub(crate) mod directories;
+pub(crate) mod headroom;
 pub(crate) mod log_starts;
 pub(crate) mod moves;
 pub(crate) mod probe;
 pub(crate) mod returned;
-pub(crate) mod room;
 pub(crate) mod slow;
 mod slowing;
 pub(crate) mod space;

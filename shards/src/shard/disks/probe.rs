@@ -32,7 +32,7 @@ pub(crate) async fn follow(shard: Shard, nodes: Nodes, directory: Dir) {
             if has_failed && is_news {
                 tracing::error!("a disk rejects writes: {error}; `dmesg` shows the reason");
             }
-            // Without room for the file, this reaches at least a device that has a cache.
+            // Without space for the file, this reaches at least a device that has a cache.
             let _ = directory.sync().await;
         }
         shard.sleep(INTERVAL).await;

@@ -12,15 +12,15 @@ use raft::AcceptsRecords;
 use rt::{Instant, Mutation, Task};
 use wal::{GroupId, ReplicaId};
 
-use super::room::Room;
+use super::headroom::Headroom;
 use crate::shard::{disk_failure, Broker};
 
 /// The next check comes before a disk that writes at this rate could reach the reserve, within these limits.
 const FAST_DISK_BYTES_PER_SECOND: f64 = 2e9;
 const CHECK_MIN: Duration = Duration::from_millis(50);
 const CHECK_MAX: Duration = Duration::from_secs(1);
-/// The other nodes are told when a figure of this node's room has changed by more than this part.
-const ROOM_STEP_DIVISOR: u64 = 32;
+/// The other nodes are told when a figure of this node's headroom has changed by more than this part.
+const HEADROOM_STEP_DIVISOR: u64 = 32;
 /// The replicas are summed up when the free space has changed that much, and at this interval.
 const SUM_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -53,7 +53,7 @@ pub(crate) async fn watch(broker: Broker) {
         };
         let ledgers = broker.partition_table().storage().context().ledgers();
         for (ledger, space) in ledgers.iter().zip(&by_directory) {
-            ledger.note_room(space.available_bytes.saturating_sub(reserve));
+            ledger.note_headroom(space.available_bytes.saturating_sub(reserve));
         }
         let available = by_directory.iter().map(|it| it.available_bytes).min().unwrap_or(0);
         let space = match available {
@@ -70,9 +70,9 @@ pub(crate) async fn watch(broker: Broker) {
             let is_open =
                 |place: &usize| !cordoned.contains(place) || cordoned.len() == by_directory.len();
             let open = (0..by_directory.len()).filter(is_open).map(|place| by_directory[place]);
-            let (directories, least) = room_for_copies(&Vec::from_iter(open));
+            let (directories, least) = space_for_copies(&Vec::from_iter(open));
             let least = least.saturating_sub(reserve);
-            note_room(&broker, directories * least, least, &mut sum_at).await;
+            note_headroom(&broker, directories * least, least, &mut sum_at).await;
         }
         let seconds = available.saturating_sub(reserve) as f64 / FAST_DISK_BYTES_PER_SECOND;
         let pause = if reserve == 0 { CHECK_MAX } else { Duration::from_secs_f64(seconds) };
@@ -109,7 +109,7 @@ async fn spaces(broker: &Broker, gauges: &mut [Gauge]) -> io::Result<Vec<rt::Spa
 
 /// The number of disks that get new replicas, and the least free space among them. The log chooses round-robin among
 /// those with at least half of the most free space. Directories with identical results share a file system.
-fn room_for_copies(spaces: &[rt::Space]) -> (u64, u64) {
+fn space_for_copies(spaces: &[rt::Space]) -> (u64, u64) {
     let mut disks =
         BTreeSet::from_iter(spaces.iter().map(|it| (it.available_bytes, it.total_bytes)));
     let most = disks.last().map_or(0, |it| it.0);
@@ -117,18 +117,18 @@ fn room_for_copies(spaces: &[rt::Space]) -> (u64, u64) {
     (disks.len() as u64, disks.first().map_or(0, |it| it.0))
 }
 
-async fn note_room(
+async fn note_headroom(
     broker: &Broker,
     spare_bytes: u64,
     least_spare_bytes: u64,
     sum_at: &mut Instant,
 ) {
-    let is_near = |old: u64, new: u64| old.abs_diff(new) <= old / ROOM_STEP_DIVISOR;
-    let is_current = |old: &Room| {
+    let is_near = |old: u64, new: u64| old.abs_diff(new) <= old / HEADROOM_STEP_DIVISOR;
+    let is_current = |old: &Headroom| {
         is_near(old.spare_bytes, spare_bytes) && is_near(old.least_spare_bytes, least_spare_bytes)
     };
     let (nodes, now) = (broker.nodes(), broker.shard().now());
-    let told = nodes.rooms().of(broker.node_id()).filter(is_current);
+    let told = nodes.headrooms().of(broker.node_id()).filter(is_current);
     // A node that is starting has not opened all its replicas yet.
     if told.is_some() && now < *sum_at && nodes.has_synced() {
         return;
@@ -144,9 +144,9 @@ async fn note_room(
     if told.is_some_and(|told| is_near(told.held_bytes, held_bytes)) {
         return;
     }
-    let room = Room { spare_bytes, least_spare_bytes, held_bytes };
+    let headroom = Headroom { spare_bytes, least_spare_bytes, held_bytes };
     let note = move |broker: Broker| {
-        broker.nodes().rooms().note(broker.node_id(), Some(room));
+        broker.nodes().headrooms().note(broker.node_id(), Some(headroom));
         std::future::ready(())
     };
     broker.call_all(note).await;
@@ -213,12 +213,12 @@ fn is_needed(broker: &Broker, group: GroupId) -> bool {
 mod tests {
     #[test]
     fn only_disks_that_get_new_replicas_count() {
-        let room = |free: &[u64]| {
+        let headroom = |free: &[u64]| {
             let space = |bytes: &u64| rt::Space { total_bytes: 1000, available_bytes: *bytes };
-            super::room_for_copies(&Vec::from_iter(free.iter().map(space)))
+            super::space_for_copies(&Vec::from_iter(free.iter().map(space)))
         };
         assert_eq!(
-            [room(&[66, 999]), room(&[100, 56]), room(&[70, 70])],
+            [headroom(&[66, 999]), headroom(&[100, 56]), headroom(&[70, 70])],
             [(1, 999), (2, 56), (1, 70)]
         );
     }

@@ -27,7 +27,7 @@ use replication::{Network, NodeUuid, Peer};
 use rt::{Instant, Notify, Shard};
 use wal::{GroupId, Owner, ReplicaId, Term};
 
-use super::disks::room::{Margin, Room, Rooms};
+use super::disks::headroom::{Headroom, Headrooms, Margin};
 use super::disks::slow::SlowDisks;
 use super::leaders::announcements::Announcements;
 use super::leaders::failover::Sweep;
@@ -148,7 +148,7 @@ struct Inner {
     relapses: Relapses,
     stale_names: StaleNames,
     slow_disks: SlowDisks,
-    rooms: Rooms,
+    headrooms: Headrooms,
     addresses: Addresses,
     /// When this shard was paused.
     pauses: Gaps,
@@ -200,7 +200,7 @@ impl Nodes {
             relapses: Relapses::default(),
             stale_names: StaleNames::default(),
             slow_disks: SlowDisks::default(),
-            rooms: Rooms::default(),
+            headrooms: Headrooms::default(),
             addresses: Addresses::default(),
             pauses: Gaps::default(),
             blind: Gaps::default(),
@@ -484,18 +484,18 @@ impl Nodes {
         &self.inner.slow_disks
     }
 
-    pub(crate) fn rooms(&self) -> &Rooms {
-        &self.inner.rooms
+    pub(crate) fn headrooms(&self) -> &Headrooms {
+        &self.inner.headrooms
     }
 
-    /// The room of a node for more replicas, if it is known. A quota can fill a disk that has free space.
-    pub(crate) fn room_of(&self, node: NodeId) -> Option<Room> {
-        self.is_full(node).then_some(Room::NONE).or_else(|| self.inner.rooms.of(node))
+    /// The headroom of a node for more replicas, if it is known. A quota can fill a disk that has free space.
+    pub(crate) fn headroom_of(&self, node: NodeId) -> Option<Headroom> {
+        self.is_full(node).then_some(Headroom::NONE).or_else(|| self.inner.headrooms.of(node))
     }
 
     /// Whether a node is not known to have less than this margin.
-    pub(crate) fn has_room(&self, node: NodeId, margin: Margin) -> bool {
-        self.room_of(node).is_none_or(|room| room.keeps(margin))
+    pub(crate) fn has_space(&self, node: NodeId, margin: Margin) -> bool {
+        self.headroom_of(node).is_none_or(|headroom| headroom.keeps(margin))
     }
 
     pub(crate) fn is_any_full(&self) -> bool {

@@ -10,7 +10,7 @@ use metadata::NodeId;
 use rt::Mutation;
 
 use crate::shard::cluster_view::ClusterView;
-use crate::shard::disks::room::Margin;
+use crate::shard::disks::headroom::Margin;
 use Reason::*;
 
 /// A node that is silent for this long counts as down. Stalls of a virtual machine or a disk last
@@ -192,10 +192,10 @@ impl ClusterView {
             .with(Maintenance, image.stops().maintenance.contains(&node))
             .with(NewAddress, nodes.inner.stale_names.includes(node, now))
             .with(Grant, image.stops().grants.contains_key(&node))
-            .with(CopyCancelled, nodes.rooms().is_backing_off(node, now))
+            .with(CopyCancelled, nodes.headrooms().is_backing_off(node, now))
             .with(Standby, image.stands_by(node))
             .with(Cordoned, image.balancing().cordoned.contains(&node))
-            .with(NearlyFull, !nodes.has_room(node, Margin::Preferred))
+            .with(NearlyFull, !nodes.has_space(node, Margin::Preferred))
     }
 
     /// The registered nodes that pass a test, by id.

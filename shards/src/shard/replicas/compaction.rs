@@ -208,7 +208,7 @@ pub(crate) struct Progress {
     clean: Offset,
     wall_ms: i64,
     /// It has no free space for the snapshot that it needs.
-    lacks_room: bool,
+    lacks_space: bool,
 }
 
 impl Wire for Progress {
@@ -216,7 +216,7 @@ impl Wire for Progress {
         self.committed.encode(out);
         self.clean.encode(out);
         self.wall_ms.encode(out);
-        self.lacks_room.encode(out);
+        self.lacks_space.encode(out);
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
@@ -224,7 +224,7 @@ impl Wire for Progress {
             committed: reader.read()?,
             clean: reader.read()?,
             wall_ms: reader.read()?,
-            lacks_room: reader.read::<u8>()? == 1,
+            lacks_space: reader.read::<u8>()? == 1,
         })
     }
 }
@@ -245,7 +245,7 @@ async fn ask_all(broker: &Broker, log: &PartitionLog) -> Option<Others> {
         let progress = ask(broker, group, replica).await.unwrap_or_default();
         // A replica gets no entries until a move has added it to the group.
         let is_member = members.voters.contains(&id) || members.learners.contains(&id);
-        let is_able = nodes.is_alive(node) && !nodes.is_full(node) && !progress.lacks_room;
+        let is_able = nodes.is_alive(node) && !nodes.is_full(node) && !progress.lacks_space;
         if is_member && is_able && !nodes.is_offline(node, group) {
             others.replicated = others.replicated.min(progress.committed);
         }
@@ -273,7 +273,7 @@ pub(crate) fn respond(broker: &Broker, Owner { group, replica }: Owner) -> Optio
     let (committed, _) = log.last_entry();
     let clean = log.compacted().clean.max(log.log_start());
     let wall_ms = broker.shard().wall_ms();
-    Some(Progress { committed, clean, wall_ms, lacks_room: log.lacks_room() })
+    Some(Progress { committed, clean, wall_ms, lacks_space: log.lacks_space() })
 }
 
 #[cfg(test)]
@@ -287,7 +287,7 @@ mod tests {
             "0700000000000000 0200000000000000",
         );
         let progress =
-            Progress { committed: Index(9), clean: Offset(4), wall_ms: 5, lacks_room: true };
+            Progress { committed: Index(9), clean: Offset(4), wall_ms: 5, lacks_space: true };
         PROGRESS
             .response
             .assert_bytes(&progress, "0900000000000000 0400000000000000 0500000000000000 01");
@@ -296,7 +296,7 @@ mod tests {
                 .response
                 .read("0900000000000000 0400000000000000 0500000000000000 02")
                 .unwrap()
-                .lacks_room
+                .lacks_space
         );
     }
 }

@@ -15,7 +15,7 @@ use crate::partition::producers::Expiry;
 use crate::partition::{AppendError, Outcome, Partition, PartitionRef};
 use crate::shard::Broker;
 
-/// While the log has no room.
+/// While the log has no space.
 const FULL_PAUSE: Duration = Duration::from_millis(5);
 
 /// All steps fail with [`AppendError::NotLeader`] once the term or the import has ended.
@@ -28,7 +28,7 @@ pub struct Import<'a> {
     pub term: Term,
     /// Asked before each entry.
     pub goes_on: &'a dyn Fn(&Partition) -> bool,
-    /// How long an entry waits for room in the log.
+    /// How long an entry waits for space in the log.
     pub timeout: Duration,
     /// From which offset on the batches of the other log are known to be validated.
     pub validated_from: Option<i64>,

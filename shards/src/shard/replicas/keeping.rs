@@ -56,7 +56,7 @@ pub(crate) struct Keeper {
     /// Whether the disk is saturated with batches that are worth keeping.
     is_saturated: Cell<bool>,
     /// The limits have been checked, and allow further kept files.
-    has_room: Cell<bool>,
+    has_space: Cell<bool>,
     is_working: Cell<bool>,
     /// On shard 0: the size of the kept files that have links below `damaged`.
     pub set_aside_bytes: Cell<u64>,
@@ -80,7 +80,7 @@ impl Keeper {
             mode: Cell::new(Mode::Never),
             counted: Cell::default(),
             is_saturated: Cell::new(false),
-            has_room: Cell::new(false),
+            has_space: Cell::new(false),
             is_working: Cell::new(false),
             set_aside_bytes: Cell::new(0),
         })
@@ -100,7 +100,7 @@ impl Keeper {
     pub(crate) fn tick(self: &Rc<Self>, wal: &Wal) {
         self.measure(wal);
         let is_needed = self.wanted().is_some() || self.context.kept().links > 0;
-        self.has_room.set(self.has_room.get() && is_needed);
+        self.has_space.set(self.has_space.get() && is_needed);
         self.apply();
         if is_needed && !self.is_working.replace(true) {
             self.shard.spawn(self.clone().work()).detach();
@@ -129,7 +129,7 @@ impl Keeper {
     }
 
     fn apply(&self) {
-        self.context.set_keeping(self.wanted().filter(|_| self.has_room.get()));
+        self.context.set_keeping(self.wanted().filter(|_| self.has_space.get()));
     }
 
     /// Checks the limits, and fills holes while they are exceeded or the disk has time.
@@ -142,12 +142,12 @@ impl Keeper {
             let needed_bytes =
                 (kept.live_bytes + self.budget_bytes) * u64::from(self.shard.count());
             let age_ms = kept.oldest_ms.map_or(0, |ms| self.shard.wall_ms() - ms);
-            let has_room = free_bytes.saturating_sub(self.reserve_bytes) >= needed_bytes
+            let has_space = free_bytes.saturating_sub(self.reserve_bytes) >= needed_bytes
                 && kept.dead_bytes() <= kept.live_bytes + self.budget_bytes / 2
                 && age_ms <= AGE_MAX_MS;
-            self.has_room.set(has_room && kept.links <= LINKS_MAX);
+            self.has_space.set(has_space && kept.links <= LINKS_MAX);
             self.apply();
-            if kept.links == 0 || (has_room && self.wanted().is_some()) {
+            if kept.links == 0 || (has_space && self.wanted().is_some()) {
                 break;
             }
             let has_deletions = kept.live_bytes < self.live_bytes.replace(kept.live_bytes);
@@ -160,7 +160,7 @@ impl Keeper {
             let logs: Vec<_> =
                 self.partitions.borrow().values().map(|it| it.borrow().log().clone()).collect();
             let debt = match self.mode.get() {
-                _ if !has_room => URGENT_DEBT,
+                _ if !has_space => URGENT_DEBT,
                 Mode::Auto if kept.links <= LINKS_MAX / 2 => debt_at(age_ms),
                 _ => AWAITED_DEBT,
             };

@@ -21,7 +21,7 @@ use wal::directories::TOPICS_DIRECTORY;
 use wal::GroupId;
 
 use super::proof::{Copies, VERIFICATIONS_MAX};
-use crate::shard::disks::room::Margin;
+use crate::shard::disks::headroom::Margin;
 use crate::shard::replicas::source;
 use crate::shard::Broker;
 
@@ -259,10 +259,10 @@ fn parse(name: &str) -> Option<PartitionIdentity> {
 
 /// Whether the successor has caught up, or needs the space that the old files take.
 fn is_due(broker: &Broker, partition: &Partition) -> bool {
-    let lacks_room =
-        || broker.partition(partition.group).is_some_and(|it| it.borrow().log().lacks_room());
-    let is_filling_up = !broker.nodes().has_room(broker.node_id(), Margin::Least);
-    partition.moving.is_none() || broker.directories().is_full() || is_filling_up || lacks_room()
+    let lacks_space =
+        || broker.partition(partition.group).is_some_and(|it| it.borrow().log().lacks_space());
+    let is_filling_up = !broker.nodes().has_space(broker.node_id(), Margin::Least);
+    partition.moving.is_none() || broker.directories().is_full() || is_filling_up || lacks_space()
 }
 
 /// Whether a majority of the voters has all entries, and has just read its segments without an error.

@@ -45,7 +45,7 @@ const DIRTY_MAX_BYTES: u64 = 64 << 20;
 
 // A checkpoint is never too long for a log, however small its files are, ...
 const _: () = assert!(raft::HEAD_MAX_BYTES + CHECKPOINT_MAX_BYTES <= wal::BODY_ALWAYS_TAKEN_BYTES);
-// ... and has room for at least one producer.
+// ... and has space for at least one producer.
 const _: () = assert!(CHUNK_MIN_BYTES <= PRODUCERS_INLINE_BYTES);
 
 /// The partitions of a shard by group, shared by placement and checkpoints.

@@ -23,7 +23,7 @@ pub(super) fn script(pair: &mut Pair) {
     produce(pair, "a record", "fe", Batch::of(&["d"], T0).compressed(LZ4).bytes());
     every_version(pair);
     places(pair);
-    room(pair);
+    size_limits(pair);
     epochs(pair);
     waiting(pair);
     sessions(pair);
@@ -115,7 +115,7 @@ fn places(pair: &mut Pair) {
     pair.ask("an empty topic", 12, |_| whole("fe-empty"));
 }
 
-fn room(pair: &mut Pair) {
+fn size_limits(pair: &mut Pair) {
     for bytes in [0, 1, 100, 101, 250, 1000, -1] {
         pair.ask(&format!("{bytes} bytes of a partition"), 12, |_| {
             let mut request = whole("fe");

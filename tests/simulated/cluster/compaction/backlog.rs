@@ -17,7 +17,7 @@ const SECOND_DISK: &str = "/disk2";
 const VALUE_BYTES: usize = 50_000;
 /// So a producer writes 500 KB a second, unless it is throttled.
 const INTERVAL: Duration = Duration::from_millis(100);
-const ROOM_BYTES: u64 = 10 << 20;
+const SPACE_BYTES: u64 = 10 << 20;
 
 /// The topic `table` is compacted, and `spread` is not.
 fn node(partitions: usize, cleaner_rate: &'static str, tune: fn(&mut Options)) -> Cluster {
@@ -48,9 +48,9 @@ fn node(partitions: usize, cleaner_rate: &'static str, tune: fn(&mut Options)) -
     cluster
 }
 
-fn leave_little_room(cluster: &Cluster) {
+fn leave_little_space(cluster: &Cluster) {
     let space = cluster.disk(1).space();
-    cluster.disk(1).set_capacity(space.total_bytes - space.available_bytes + ROOM_BYTES);
+    cluster.disk(1).set_capacity(space.total_bytes - space.available_bytes + SPACE_BYTES);
 }
 
 /// Returns the error code and the throttle time.
@@ -97,7 +97,7 @@ fn with_slow_cleaner() -> Cluster {
 #[test]
 fn producers_are_slowed_down_before_the_disk_is_full() {
     let cluster = with_slow_cleaner();
-    leave_little_room(&cluster);
+    leave_little_space(&cluster);
     assert_eq!(produce_for(&cluster, 0, 8), Ok(false), "the disk is not nearly full yet");
     assert_eq!(produce_for(&cluster, 0, 50), Ok(true));
     assert!(metric(&cluster, "chronik_io_backlog_bytes") > 1e6);
@@ -111,7 +111,7 @@ fn producers_are_slowed_down_before_the_disk_is_full() {
 #[test]
 fn a_light_producer_does_not_wait_for_what_a_heavy_one_has_written() {
     let cluster = with_slow_cleaner();
-    leave_little_room(&cluster);
+    leave_little_space(&cluster);
     let light = cluster.job(async |client| {
         let habits = Habits { interval: INTERVAL, ..LIBRDKAFKA };
         habits.run(&client, &["table", "spread"], Duration::from_secs(60)).await
@@ -126,7 +126,7 @@ fn a_light_producer_does_not_wait_for_what_a_heavy_one_has_written() {
 fn the_disk_fills_if_the_backlog_is_ignored() {
     let cluster = with_slow_cleaner();
     cluster.sim.mutate(Mutation::CompactionIgnoresBacklog);
-    leave_little_room(&cluster);
+    leave_little_space(&cluster);
     assert_eq!(produce_for(&cluster, 0, 50), Err(56));
 }
 
@@ -161,7 +161,7 @@ fn compaction_behind_an_open_transaction_is_reported_and_slows_nobody_down() {
             .with_transactional_id(Some(requests::text("job")));
         assert_eq!(requests::produced(&client.call(1, &request, 12).await).0, 0);
     });
-    leave_little_room(&cluster);
+    leave_little_space(&cluster);
     assert_eq!(produce_for(&cluster, 0, 16), Ok(false));
     assert!(metric(&cluster, "chronik_compaction_blocked_bytes") > 5e6);
     assert_eq!(metric(&cluster, "chronik_io_backlog_bytes"), 0.0);

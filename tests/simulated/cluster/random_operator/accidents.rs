@@ -77,11 +77,11 @@ impl Operator {
     /// A node never returns. The operator decommissions it.
     pub(super) fn lose_node(&mut self, node: usize) {
         let others = self.nodes().len() - 1;
-        let has_room = |view: &View| {
+        let has_space = |view: &View| {
             let mut on_it = view.partitions.iter().filter(|it| it.replicas.contains(&node));
             others >= 3 && on_it.all(|it| it.target.is_none() && it.replicas.len() <= others)
         };
-        if self.can_lose(node, 3).is_some_and(|view| has_room(&view)) {
+        if self.can_lose(node, 3).is_some_and(|view| has_space(&view)) {
             self.begin_recovery(node, "is dead for good");
             self.stage.cluster.destroy(node);
         }

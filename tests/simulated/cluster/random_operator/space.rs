@@ -16,19 +16,19 @@ use crate::cluster::client::{produce_request, ClusterClient};
 const CHANGELOG_DISK_BYTES_PER_SECOND: u64 = 4_000_000;
 const CHANGELOG_PARTITIONS: usize = 4;
 /// For each partition: the active segment, and three that wait for compaction or are its copy.
-const CHANGELOG_ROOM_BYTES: u64 = CHANGELOG_PARTITIONS as u64 * (4 << 20);
+const CHANGELOG_SPACE_BYTES: u64 = CHANGELOG_PARTITIONS as u64 * (4 << 20);
 /// More than a shard frees at once, and each large enough to be freed in steps.
 const MOVED_SEGMENTS: usize = 12;
 
 impl Neighbourhood {
-    /// A topic with few keys gets three times as many bytes as the disk has room for.
+    /// A topic with few keys gets three times as many bytes as the disk has space for.
     pub(super) fn changelog(&self) -> Result<(), String> {
         let configs = [("cleanup.policy", "compact"), ("segment.bytes", "1048576")];
         self.create("changelog", CHANGELOG_PARTITIONS as i32, &[1], &configs);
         let (disk, before) = (self.cluster.disk(1), self.cluster.disk(1).space());
         // The WAL has not reached its budget yet, and is not what is checked.
-        let room = CHANGELOG_ROOM_BYTES + self.wal_growth_bytes(1);
-        disk.set_capacity(before.total_bytes - before.available_bytes + room);
+        let space = CHANGELOG_SPACE_BYTES + self.wal_growth_bytes(1);
+        disk.set_capacity(before.total_bytes - before.available_bytes + space);
         disk.set_model(disk_with(CHANGELOG_DISK_BYTES_PER_SECOND));
         self.add_client(async |client| {
             let value = [b'x'; 10_000];
@@ -46,7 +46,7 @@ impl Neighbourhood {
         });
         self.watch(70 * SECOND, || match disk.space().available_bytes {
             bytes if bytes >= 1 << 20 => Ok(()),
-            bytes => Err(format!("OVERGROWN: compaction leaves {bytes} of {room} bytes free")),
+            bytes => Err(format!("OVERGROWN: compaction leaves {bytes} of {space} bytes free")),
         })?;
         disk.set_capacity(before.total_bytes);
         disk.set_model(DeviceModel::DATACENTRE_NVME);

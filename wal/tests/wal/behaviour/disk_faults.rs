@@ -170,7 +170,7 @@ fn a_log_begins_in_its_prepared_files_on_a_full_disk() {
     let starts = starts.borrow();
     assert_eq!(starts[..3], [Ok(0), Ok(1), Ok(2)]);
     let refused = starts[3].as_ref().unwrap_err();
-    assert!(matches!(refused, WalError::NoRoom { bytes: 65_536, .. }), "{refused}");
+    assert!(matches!(refused, WalError::NoSpace { bytes: 65_536, .. }), "{refused}");
 }
 
 /// Others may fill the disk once the power is back: what was made ahead is to be there then.
@@ -202,7 +202,7 @@ fn files_made_ahead_are_there_after_a_power_cut() {
     assert_eq!(*made.borrow(), before - OPTIONS.first_file_bytes);
 }
 
-/// A spare may need room to become a log file, as on file systems that write elsewhere what is
+/// A spare may need space to become a log file, as on file systems that write elsewhere what is
 /// overwritten. Without it the spare stays one; that it is there is no reason to try at once again.
 #[test]
 fn a_spare_that_the_full_disk_cannot_take_is_tried_once_a_second() {

@@ -37,13 +37,13 @@ fn only_long_frames_pause_and_only_while_the_flush_is_behind() {
         let (wal, _) = open_with(&shard, options).await.unwrap();
         wal.discard_frames();
         let index = &mut 0;
-        let with_room = idle_share(&shard, &wal, index, (40, LONG_BYTES)).await;
+        let with_space = idle_share(&shard, &wal, index, (40, LONG_BYTES)).await;
         idle_share(&shard, &wal, index, (60, LONG_BYTES)).await;
         let nearly_full = idle_share(&shard, &wal, index, (8, LONG_BYTES)).await;
         let short = idle_share(&shard, &wal, index, (20, 100)).await;
         wal.wait_durable(checkpoint(&wal, 1, *index).unwrap()).await.unwrap();
         let flushed = idle_share(&shard, &wal, index, (8, LONG_BYTES)).await;
-        let shares = [with_room, nearly_full, short, flushed];
+        let shares = [with_space, nearly_full, short, flushed];
         assert_eq!(shares.map(|share| share > 0.4), [false, true, false, false], "{shares:?}");
     });
     finish(&sim, node);

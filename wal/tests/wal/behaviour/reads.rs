@@ -17,7 +17,7 @@ fn a_block_is_read_once_for_all_its_records() {
         let (wal, _) = open(&shard).await;
         for index in 1..=ROUNDS {
             let body = |group: u64| [group as u8, index as u8].repeat(40);
-            while !wal.has_data_room(32 << 10) {
+            while !wal.has_data_space(32 << 10) {
                 shard.sleep(Duration::from_millis(10)).await;
             }
             (1..=GROUPS).for_each(|group| _ = entry(&wal, group, index, &body(group)).unwrap());

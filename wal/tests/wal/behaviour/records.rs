@@ -172,7 +172,7 @@ fn too_large_is_refused_and_nothing_changes() {
 }
 
 #[test]
-fn data_is_refused_votes_are_not_and_checkpoints_make_room() {
+fn data_is_refused_votes_are_not_and_checkpoints_make_space() {
     rt::sim::run(5, |shard| async move {
         let (wal, _) = open(&shard).await;
         vote(&wal, 77, 6, 0).unwrap();

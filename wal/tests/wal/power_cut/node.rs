@@ -162,7 +162,7 @@ async fn turn(shard: &Shard, wal: &Wal, job: &Job) -> Result<(), End> {
     Ok(())
 }
 
-/// Makes room in the log, like the flush rounds of the broker.
+/// Makes space in the log, like the flush rounds of the broker.
 fn relieve(shard: &Shard, wal: &Wal, job: &Job) -> Result<(), End> {
     for owner in wal.oldest_live_owners(2) {
         let (commit, last, term) = {
@@ -260,7 +260,7 @@ fn append_pointer(wal: &Wal, job: &Job, owner: Owner, op: Op) -> Result<Option<(
     }
 }
 
-/// `None` if there is no room for data.
+/// `None` if there is no space for data.
 fn append(wal: &Wal, job: &Job, owner: Owner, op: Op) -> Result<Option<()>, End> {
     if matches!(op, Op::Point { .. }) {
         return append_pointer(wal, job, owner, op);

@@ -14,10 +14,10 @@ use shards::metrics::usage::ClusterUsage;
 use super::load::{self, Pacing, Step};
 use super::results::{Point, Results, Series};
 use super::verdict::{self, Peak};
+use crate::cli::bench::headroom::Headroom;
 use crate::cli::bench::lane::{self, Route};
 use crate::cli::bench::plan::Plan;
 use crate::cli::bench::plot::size;
-use crate::cli::bench::room::Room;
 use crate::cli::bench::scratch::{Layout, Scratch};
 use crate::cli::client::connect::{on_shard, open_with, Session};
 use crate::cli::client::http;
@@ -129,7 +129,8 @@ pub(crate) fn measure(
     })?;
     let setup = Setup { plan, topic: topic.name.clone(), ..setup.clone() };
     let hint = format!("delete the topic with `chronik-server topic delete {}`", topic.name);
-    let outcome = created.and_then(|()| within_room(setup, subject, topic.clone(), time, results));
+    let outcome =
+        created.and_then(|()| within_headroom(setup, subject, topic.clone(), time, results));
     let deleted = subject
         .in_session(async move |session| topic.delete(&session).await)
         .map_err(|failure| failure.hint(hint));
@@ -140,7 +141,7 @@ pub(crate) fn measure(
 }
 
 /// Runs the steps, while another thread watches the free space.
-fn within_room(
+fn within_headroom(
     mut setup: Setup,
     subject: &Subject,
     topic: Scratch,
@@ -149,24 +150,25 @@ fn within_room(
 ) -> Result<(), Failure> {
     let Plan { partitions, connections, .. } = setup.plan;
     let http = subject.has_usage.then(|| subject.bootstrap.clone());
-    let (routes, room, layout) = subject.in_session(async move |mut session| {
+    let (routes, headroom, layout) = subject.in_session(async move |mut session| {
         let layout = topic.ready(&session, partitions).await?;
         let routes = lane::routes(&mut session, &topic.name, &layout, connections).await?;
-        Ok((routes, Room::measure(&session, &layout, http).await, layout))
+        Ok((routes, Headroom::measure(&session, &layout, http).await, layout))
     })?;
-    room.limit(&mut setup.plan, None)?;
+    headroom.limit(&mut setup.plan, None)?;
     note(&format!(
         "Topic {} takes at most {} on each replica.",
         setup.topic,
         size(setup.plan.max_bytes)
     ));
     let (done, is_done) = channel();
-    let watch = async move |session: Session| match rt::either(is_done.recv(), room.watch(&session))
-        .await
-    {
-        rt::Either::Left(_) => Ok(()),
-        rt::Either::Right(shortage) => Err(shortage),
-    };
+    let watch =
+        async move |session: Session| match rt::either(is_done.recv(), headroom.watch(&session))
+            .await
+        {
+            rt::Either::Left(_) => Ok(()),
+            rt::Either::Right(shortage) => Err(shortage),
+        };
     std::thread::scope(|scope| {
         scope.spawn(|| {
             if let Err(failure) = subject.in_session(watch) {

@@ -22,7 +22,7 @@ impl Coordinator {
             return Err(GroupError::GroupIdNotFound);
         }
         self.check_expression(&request)?;
-        self.check_room_for_heartbeat(&request)?;
+        self.check_capacity_for_heartbeat(&request)?;
         let (group, records) = (request.group.clone(), self.out.records.len());
         let outcome = self.take_heartbeat(now, request);
         let consumers = self.groups.get_mut(group.as_str()).and_then(|it| it.consumers.as_mut());
@@ -34,7 +34,7 @@ impl Coordinator {
     }
 
     /// What a member is assigned is counted afterwards.
-    fn check_room_for_heartbeat(&self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
+    fn check_capacity_for_heartbeat(&self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         let texts = [&request.instance_id, &request.rack, &request.regex];
         let says_more = request.topics.is_some() || texts.iter().any(|text| text.is_some());
         if request.epoch < JOIN || !says_more {
@@ -46,7 +46,7 @@ impl Coordinator {
         let consumers = consumers.unwrap_or(&none);
         let before = consumers.members.get(id).map_or(0, |it| it.subscriber.kept_bytes(id));
         let bytes = consumers.subscriber_after(request).kept_bytes(id);
-        self.check_room(&request.group, bytes.saturating_sub(before))
+        self.check_capacity(&request.group, bytes.saturating_sub(before))
     }
 
     fn take_heartbeat(
@@ -145,7 +145,7 @@ impl Turn<'_> {
         members.iter().cloned().for_each(|record| upgraded.apply(record));
         let (replaces, subscriber) =
             (upgraded.check_member(&request)?, upgraded.subscriber_after(&request));
-        self.check_room(&upgraded, &request.member_id, replaces.as_deref(), &subscriber)?;
+        self.check_capacity(&upgraded, &request.member_id, replaces.as_deref(), &subscriber)?;
         self.upgrade(members);
         self.stay(request)
     }

@@ -45,7 +45,7 @@ impl Turn<'_> {
         subscriber: Subscriber,
         visible: Option<TopicFilter>,
     ) -> Result<(), GroupError> {
-        self.check_room(self.consumers(), id, replaces.as_deref(), &subscriber)?;
+        self.check_capacity(self.consumers(), id, replaces.as_deref(), &subscriber)?;
         let known = self
             .consumers()
             .members
@@ -87,7 +87,7 @@ impl Turn<'_> {
     }
 
     /// Checks that `group` stays within its limits if a member subscribes like this.
-    pub(super) fn check_room(
+    pub(super) fn check_capacity(
         &self,
         group: &ConsumerGroup,
         id: &str,

@@ -90,7 +90,7 @@ impl Subscriber {
     /// An estimate of the member's memory, without its partitions.
     pub(super) fn kept_bytes(&self, id: &str) -> usize {
         let items = self.topics.len() + self.classic.as_ref().map_or(0, |it| it.protocols.len());
-        // The first entries of a member's maps take room for eleven each.
+        // The first entries of a member's maps take space for eleven each.
         3 * memory::MEMBER_BYTES + self.size_bytes(id) + items * memory::ITEM_BYTES
     }
 }

@@ -273,7 +273,8 @@ impl PartitionGroups {
             let now = Now::on(&self.shard);
             self.coordinator_mut().tick(now);
             if self.retention_due.get() <= now.mono {
-                let may_delete = self.journal.log().has_room() && self.journal.log().trusts_clock();
+                let may_delete =
+                    self.journal.log().has_space() && self.journal.log().trusts_clock();
                 let wait = if may_delete { self.retention_interval.get() } else { RETENTION_RETRY };
                 self.retention_due.set(now.mono + wait);
                 if may_delete {
@@ -291,7 +292,7 @@ impl PartitionGroups {
         while !self.journal.has_ended() {
             let unsearched = Vec::from_iter(self.unsearched.take());
             for some in unsearched.chunks(SEARCH_STEP_GROUPS) {
-                while self.journal.is_behind() || !self.journal.log().has_room() {
+                while self.journal.is_behind() || !self.journal.log().has_space() {
                     self.shard.sleep(BUSY_RETRY).await;
                     if self.journal.has_ended() {
                         return;

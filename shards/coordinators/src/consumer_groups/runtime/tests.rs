@@ -125,7 +125,7 @@ impl CoordinatorLog for MemoryLog {
         self.state.borrow().log_start
     }
 
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         !self.busy.get()
     }
 

@@ -54,7 +54,7 @@ pub struct StoredWindow {
     patches: BTreeMap<i64, Option<(RecordState, u8)>>,
     notes: Notes,
     /// The bytes of changes that may follow before the next full state.
-    room_bytes: usize,
+    space_bytes: usize,
     /// The records of changes since the full state.
     pub(super) changes: u32,
 }
@@ -75,8 +75,8 @@ impl Change {
 impl StoredWindow {
     pub fn new(full: FencedWindow) -> StoredWindow {
         let runs = full.window.runs.len();
-        let room_bytes = runs * if runs > SHORT_RUNS_MAX { 2 } else { 10 };
-        StoredWindow { full, room_bytes, ..StoredWindow::default() }
+        let space_bytes = runs * if runs > SHORT_RUNS_MAX { 2 } else { 10 };
+        StoredWindow { full, space_bytes, ..StoredWindow::default() }
     }
 
     /// The term, the token and the serial number.
@@ -98,8 +98,8 @@ impl StoredWindow {
     }
 
     /// Whether the change is to be written as such, and not as a full state.
-    pub(super) fn has_room_for(&self, change: &Change) -> bool {
-        change.base.is_some() && change.stored_bytes() <= self.room_bytes.min(CHANGE_MAX_BYTES)
+    pub(super) fn has_space_for(&self, change: &Change) -> bool {
+        change.base.is_some() && change.stored_bytes() <= self.space_bytes.min(CHANGE_MAX_BYTES)
     }
 
     /// Returns false for a change of another state. Compaction leaves such changes in the log, but
@@ -112,9 +112,9 @@ impl StoredWindow {
             self.notes.arrivals.clear();
         }
         if change.serial == self.full.serial {
-            self.room_bytes += change.notes.stored_bytes();
+            self.space_bytes += change.notes.stored_bytes();
         } else {
-            self.room_bytes = self.room_bytes.saturating_sub(change.stored_bytes());
+            self.space_bytes = self.space_bytes.saturating_sub(change.stored_bytes());
             (self.full.serial, self.offsets) = (change.serial, Some(change.offsets));
         }
         for (from, run) in change.patches {

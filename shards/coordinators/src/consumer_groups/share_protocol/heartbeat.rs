@@ -76,7 +76,10 @@ impl Coordinator {
         let topics = subscription.topics.iter().filter_map(|name| self.catalog.topic(name));
         let windows: usize = topics.map(|topic| group.missing_windows(topic).count()).sum();
         let bytes = subscription.kept_bytes() + windows * window_bytes(&request.group);
-        self.check_room(&request.group, bytes.saturating_sub(known.map_or(0, |it| it.kept_bytes())))
+        self.check_capacity(
+            &request.group,
+            bytes.saturating_sub(known.map_or(0, |it| it.kept_bytes())),
+        )
     }
 }
 

@@ -151,7 +151,7 @@ impl Coordinator {
         if change.serial <= serial || change.base.is_some_and(|base| base != serial) {
             return Ok(change.serial <= serial);
         }
-        if stored.has_room_for(&change) {
+        if stored.has_space_for(&change) {
             let record = ChangeRecord { partition, number: stored.changes, change: Some(change) };
             self.on_window(now, &group, |turn| turn.write_change(record));
         } else {
@@ -234,7 +234,7 @@ impl Coordinator {
         self.check_dead_letters(group, |topic| windows.iter().any(|((id, _), _)| *id == topic))?;
         let new: usize =
             windows.iter().map(|(topic, _)| found.missing_windows(*topic).count()).sum();
-        self.check_room(group, new * window_bytes(group))?;
+        self.check_capacity(group, new * window_bytes(group))?;
         let epoch = found.epoch;
         self.group_or_new(group);
         let mut turn = self.turn(group, now).expect("the group was created above");

@@ -50,7 +50,7 @@ impl Coordinator {
             return Ok(self.turn(name, now).expect("it has the member").leave_streams(request));
         }
         let accepted = group.accept(&beat, &*self.catalog)?;
-        self.check_streams_room(group, &beat, &accepted)?;
+        self.check_streams_capacity(group, &beat, &accepted)?;
         self.group_or_new(name);
         let mut turn = self.turn(name, now).expect("the group was created above");
         let records = turn.encoded.len();
@@ -87,7 +87,7 @@ impl Coordinator {
             .ok_or(GroupError::GroupIdNotFound)
     }
 
-    fn check_streams_room(
+    fn check_streams_capacity(
         &self,
         group: &StreamsGroup,
         beat: &StreamsHeartbeat,
@@ -118,7 +118,7 @@ impl Coordinator {
         // A running member is not refused for the offsets of the group's own tasks.
         let is_usual =
             known.is_some_and(|it| reported <= it.reported_bytes().max(2 * tasks * TASK_BYTES));
-        self.check_room(&request.group_id, bytes + if is_usual { 0 } else { reported })
+        self.check_capacity(&request.group_id, bytes + if is_usual { 0 } else { reported })
     }
 }
 

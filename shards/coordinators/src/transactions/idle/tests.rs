@@ -1,4 +1,4 @@
-//! Which ids give way on a node with two coordinators and room for about 1,750 ids.
+//! Which ids give way on a node with two coordinators and space for about 1,750 ids.
 
 use net::builder::Marker;
 use rt::Instant;

@@ -138,10 +138,11 @@ impl Reading<'_> {
         }
         let mut memory =
             self.limits.reserve(self.broker.shard(), &self.broker.network().memory).await?;
-        let mut room = memory.bytes().min(self.limits.max_bytes.saturating_sub(self.held.bytes()));
-        memory.set(room.min(LISTS_BYTES));
+        let mut remaining_bytes =
+            memory.bytes().min(self.limits.max_bytes.saturating_sub(self.held.bytes()));
+        memory.set(remaining_bytes.min(LISTS_BYTES));
         let mut found = vec![FetchedPartition::failed(0, ErrorCode::None); items.len()];
-        let first = covering(&items, room);
+        let first = covering(&items, remaining_bytes);
         let reach = move |item: &Item| if item.slot < first { Reach::Cache } else { Reach::Tail };
         let calls = by_shard(self.broker, &items).map(|(shard, items)| {
             let indexes = Vec::from_iter(items.iter().map(|it| slots.all[places[it.slot]].index));
@@ -161,7 +162,7 @@ impl Reading<'_> {
                 fetch::read_in_turn(
                     &|group| broker.partition_table().find(group),
                     &items,
-                    room,
+                    remaining_bytes,
                     &reach,
                 )
                 .await
@@ -171,12 +172,16 @@ impl Reading<'_> {
             store(&mut found, call.await);
         }
         self.stopwatch.lap(self.broker.shard(), Phase::Shard);
-        self.read_segments(&items, &mut found, room, memory).await;
+        self.read_segments(&items, &mut found, remaining_bytes, memory).await;
         self.stopwatch.lap(self.broker.shard(), Phase::Disk);
         for ((place, item), mut found) in places.into_iter().zip(items).zip(found) {
             // Each shard may have read a first batch beyond the limits. Only one of them may stay.
-            fetch::fit(&mut found.records, room.min(item.asked_bytes()), self.held.bytes() == 0);
-            room = room.saturating_sub(found.bytes());
+            fetch::fit(
+                &mut found.records,
+                remaining_bytes.min(item.asked_bytes()),
+                self.held.bytes() == 0,
+            );
+            remaining_bytes = remaining_bytes.saturating_sub(found.bytes());
             let slot = &mut slots.all[place];
             let others = self.held.bytes() - slot.bytes;
             append(slot, found);
@@ -190,11 +195,12 @@ impl Reading<'_> {
         &self,
         items: &[Item],
         found: &mut [FetchedPartition],
-        room: usize,
+        remaining_bytes: usize,
         mut memory: Charge,
     ) {
         let network = self.broker.network();
-        let mut waves = Waves::new(items, found, room.min(network.disk_read_max_bytes()));
+        let mut waves =
+            Waves::new(items, found, remaining_bytes.min(network.disk_read_max_bytes()));
         let Some(bytes) = waves.most_bytes(found) else { return };
         memory.set(found.iter().map(FetchedPartition::bytes).sum());
         // It must not wait for memory in its turn, because the fetches behind it hold some.

@@ -1,4 +1,4 @@
-//! The partitions that one Fetch looks at, in the order in which they get room in its response.
+//! The partitions that one Fetch looks at, in the order in which they get space in its response.
 //!
 //! A full request has all from its start. An incremental one adds those of its session that have
 //! changed, so its cost does not depend on the quiet ones. On the connection's shard.

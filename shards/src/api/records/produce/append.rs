@@ -163,7 +163,7 @@ struct Facts {
 enum Stage {
     /// It may wait for the transaction coordinator.
     Admitting(oneshot::Receiver<Admitted>),
-    /// It waits for room in the write-ahead log.
+    /// It waits for space in the write-ahead log.
     Queued(Place, Option<Sent>),
     Appended(Appended, Wait),
 }

@@ -53,7 +53,7 @@ struct InFlight {
     timer: Sleep,
     /// Requests that start at the same time share a reading of the wall clock.
     clock: (Instant, i64),
-    /// Room for the results of a request's checks.
+    /// Space for the results of a request's checks.
     checked: Vec<Checked>,
 }
 

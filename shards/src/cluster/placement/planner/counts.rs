@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::NodeId;
 
-use super::{Kind, NoRoom, Node, Plan};
+use super::{Kind, NoSpace, Node, Plan};
 
 /// The most replicas of a node that are compared for one move. With all, planning would take quadratic time.
 const CANDIDATES_MAX: usize = 128;
@@ -36,7 +36,7 @@ impl Node {
 }
 
 impl Plan<'_> {
-    pub(crate) fn grow(&mut self, replicas: usize) -> Result<(), NoRoom> {
+    pub(crate) fn grow(&mut self, replicas: usize) -> Result<(), NoSpace> {
         let (able, mut short) = (Vec::from_iter(self.able().map(|(id, _)| id)), 0);
         for place in 0..self.items.len() {
             let item = &self.items[place];
@@ -50,7 +50,7 @@ impl Plan<'_> {
         if short == 0 {
             Ok(())
         } else {
-            Err(NoRoom(short))
+            Err(NoSpace(short))
         }
     }
 

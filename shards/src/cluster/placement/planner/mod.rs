@@ -83,7 +83,7 @@ pub(crate) struct Planned {
 /// The replicas that an operator has asked for do not fit.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the nodes have too little free disk space for the new replicas of {}; nothing was changed", counted(*.0, "partition"))]
-pub(crate) struct NoRoom(usize);
+pub(crate) struct NoSpace(usize);
 
 /// The cluster as it will be after the moves that were planned so far.
 struct Plan<'a> {
@@ -149,7 +149,7 @@ impl Goal {
     }
 }
 
-pub(crate) fn plan(facts: Facts<'_>, goals: &[Goal], pace: Pace) -> Result<Planned, NoRoom> {
+pub(crate) fn plan(facts: Facts<'_>, goals: &[Goal], pace: Pace) -> Result<Planned, NoSpace> {
     let mut plan = Plan::new(facts, pace);
     for goal in goals {
         match *goal {
@@ -206,8 +206,9 @@ impl<'a> Plan<'a> {
         };
         (0..plan.items.len()).for_each(|place| plan.count(place, 1));
         for (id, node) in &mut plan.nodes {
-            let room = plan.spread.budget.rooms.get(id);
-            node.capacity = room.map_or(f64::INFINITY, |it| node.has.bytes + it.spare_bytes as f64);
+            let headroom = plan.spread.budget.headrooms.get(id);
+            node.capacity =
+                headroom.map_or(f64::INFINITY, |it| node.has.bytes + it.spare_bytes as f64);
         }
         plan.divide();
         plan

@@ -1,7 +1,7 @@
 //! Which moves a plan may make, whatever its goal: none leaves the cluster worse than it was.
 //!
 //! No move puts a partition into fewer racks, ends a topic's tolerance of the loss of a rack, exceeds
-//! the budget, or nearly fills a node in order to relieve one that has room. The balancer's steps also
+//! the budget, or nearly fills a node in order to relieve one that has space. The balancer's steps also
 //! keep `leader.racks`, keep disks below [`FILL_MAX`], and do not undo recent moves. Pure; any thread.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,7 +111,7 @@ impl Plan<'_> {
         let is_possible = match kind {
             Kind::Leader => at.is_some() && at != item.spare,
             Kind::Replica => {
-                at.is_none() && self.has_room(item, from, to) && self.keeps_racks(item, from, to)
+                at.is_none() && self.has_space(item, from, to) && self.keeps_racks(item, from, to)
             }
         };
         item.can_move
@@ -119,7 +119,7 @@ impl Plan<'_> {
             && (self.pace == Pace::AtOnce || self.suits_step(kind, item, from, to))
     }
 
-    fn has_room(&self, item: &Item<'_>, from: NodeId, to: NodeId) -> bool {
+    fn has_space(&self, item: &Item<'_>, from: NodeId, to: NodeId) -> bool {
         let (budget, group) = (&self.spread.budget, item.partition.group);
         budget.fits(group, to) && (!budget.is_tight(Some(group), to) || budget.is_tight(None, from))
     }

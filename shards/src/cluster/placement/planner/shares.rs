@@ -1,4 +1,4 @@
-//! The goals of the balancer: room on every disk, then shares of the replicas, then of the traffic.
+//! The goals of the balancer: headroom on every disk, then shares of the replicas, then of the traffic.
 //!
 //! Each node has a share of each quantity. The imbalance is the sum of the squared relative
 //! deviations from those shares, and every move must lower it by a margin. So with a steady load,

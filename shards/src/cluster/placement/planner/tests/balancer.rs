@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::super::rules::{FILL_MAX, NO_RETURN_MS};
 use super::super::*;
 use crate::cluster::placement::Racks;
-use crate::shard::disks::room::Room;
+use crate::shard::disks::headroom::Headroom;
 
 const MIB: u64 = 1 << 20;
 
@@ -93,13 +93,15 @@ impl Cluster {
 
     /// Plans one step, and carries it out.
     fn step(&mut self, moves_max: usize) -> Vec<PlannedMove> {
-        let room = |(node, capacity): (&NodeId, &u64)| {
+        let headroom = |(node, capacity): (&NodeId, &u64)| {
             let held_bytes = self.of(node.0)[1] as u64;
             let spare_bytes = capacity.saturating_sub(held_bytes);
-            (*node, Room { spare_bytes, least_spare_bytes: spare_bytes, held_bytes })
+            (*node, Headroom { spare_bytes, least_spare_bytes: spare_bytes, held_bytes })
         };
-        let budget =
-            Budget { rooms: self.capacities.iter().map(room).collect(), ..Budget::default() };
+        let budget = Budget {
+            headrooms: self.capacities.iter().map(headroom).collect(),
+            ..Budget::default()
+        };
         let (image, settings) = (&self.state.image(), &self.settings);
         let mut able = Vec::from_iter(image.brokers().map(|node| node.id));
         able.retain(|node| !image.balancing().cordoned.contains(node));

@@ -4,7 +4,7 @@ use metadata::{Command, NewTopic, State, TopicId};
 use uuid::Uuid;
 
 use super::super::*;
-use crate::shard::disks::room::Room;
+use crate::shard::disks::headroom::Headroom;
 
 #[derive(Clone, Copy, Default)]
 struct Wish {
@@ -25,7 +25,7 @@ fn planned_within(
     partitions: &[(Vec<i32>, u64)],
     wish: Wish,
     spare: &[(i32, u64)],
-) -> Result<(Vec<Vec<i32>>, usize), NoRoom> {
+) -> Result<(Vec<Vec<i32>>, usize), NoSpace> {
     let mut state = State::new();
     let able: Vec<NodeId> = (1..=racks.len() as i32).map(NodeId).collect();
     for (node, rack) in able.iter().copied().zip(racks) {
@@ -54,9 +54,10 @@ fn planned_within(
         .collect();
     let (mut after, mut copied): (Vec<Vec<i32>>, _) =
         (partitions.iter().map(|it| it.0.clone()).collect(), 0);
-    let room = |bytes| Room { spare_bytes: bytes, least_spare_bytes: bytes, held_bytes: 0 };
-    let rooms = spare.iter().map(|(node, mebibytes)| (NodeId(*node), room(mebibytes << 20)));
-    let budget = Budget { rooms: rooms.collect(), ..Budget::default() };
+    let headroom = |bytes| Headroom { spare_bytes: bytes, least_spare_bytes: bytes, held_bytes: 0 };
+    let headrooms =
+        spare.iter().map(|(node, mebibytes)| (NodeId(*node), headroom(mebibytes << 20)));
+    let budget = Budget { headrooms: headrooms.collect(), ..Budget::default() };
     let (image, settings) = (&state.image(), &Settings::new(NodeId(1)));
     let (full, able): (Vec<_>, Vec<_>) = able.iter().partition(|it| spare.contains(&(it.0, 0)));
     let facts = Facts { image, settings, loads: &loads, able: &able, full: &full, budget };
@@ -122,7 +123,7 @@ fn a_small_disk_gets_only_what_fits() {
     assert_eq!(copied(&on_three(12), ALL, 56), Ok(4), "a fifth would nearly fill it");
     let four = Wish { all_nodes: false, replicas: Some(4) };
     assert_eq!(copied(&on_three(6), four, 67), Ok(6));
-    assert_eq!(copied(&on_three(6), four, 65), Err(NoRoom(1)));
+    assert_eq!(copied(&on_three(6), four, 65), Err(NoSpace(1)));
 }
 
 #[test]

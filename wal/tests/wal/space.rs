@@ -2,7 +2,7 @@
 //! full at times, with another budget now and then, followed by calm in which the layers above
 //! checkpoint what they can.
 //!
-//! The model of those layers: when room is short, every owner is checkpointed up to the last block
+//! The model of those layers: when space is short, every owner is checkpointed up to the last block
 //! that its bytes fill, but for times when the disk is full. The entry in which the rest begins
 //! stays in the log for ever, however long it is; when that is all, the log is told so. Nothing
 //! else is assumed. The budgets are of four to eight small files, and what stays may be more. More
@@ -77,7 +77,7 @@ async fn node(shard: Shard, job: Rc<Job>) {
     let (wal, recovered) = match Wal::open(&shard, dir, options, identity).await {
         Ok(opened) => opened,
         // The operator starts it again when there is space.
-        Err(WalError::NoRoom { .. }) => return,
+        Err(WalError::NoSpace { .. }) => return,
         Err(error) => panic!("{error}"),
     };
     assert!(recovered.report.corruption.is_empty(), "{:?}", recovered.report.corruption);
@@ -249,7 +249,7 @@ fn fill_disk(sim: &Simulation, id: NodeId, job: &Job) {
 #[test]
 fn data_is_taken_again_after_any_fault() {
     let seeds = std::env::var("CHRONIK_WAL_SEEDS").ok().and_then(|seeds| seeds.parse().ok());
-    rt::sim::for_seeds("-p chronik-wal --test wal room::", seeds.unwrap_or(4), |seed| {
+    rt::sim::for_seeds("-p chronik-wal --test wal space::", seeds.unwrap_or(4), |seed| {
         assert_eq!(run(seed), Ok(()), "seed {seed}");
     });
 }
@@ -261,7 +261,7 @@ fn an_empty_log_does_not_stay_full_after_it_was_asked_for_too_much() {
         let identity = Identity { node: [7; 16], shard: ShardId(0), generation: 1 };
         let options = WalOptions::for_shards(64 << 20, 1);
         let (wal, _) = Wal::open(&shard, dir, options, identity).await.expect("a log");
-        assert!(!wal.has_room_to_follow(options.budget_bytes));
+        assert!(!wal.has_space_to_follow(options.budget_bytes));
         assert_eq!(wal.pressure(), Pressure::Refusing);
         // The first call begins to recycle all files.
         wal.nothing_to_flush();

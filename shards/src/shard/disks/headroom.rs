@@ -1,7 +1,7 @@
-//! How much room each node has for more replicas, as far as one shard knows.
+//! How much headroom each node has for more replicas, as far as one shard knows.
 //!
 //! `space.rs` measures this node, and the health notices bring the others' results. A node that has
-//! reported none has room until its disk is full. Margins are fractions of a node's replicas, not of its disk:
+//! reported none has headroom until its disk is full. Margins are fractions of a node's replicas, not of its disk:
 //! replicas grow with their size, and a large disk may be shared with other programs.
 
 use std::cell::RefCell;
@@ -19,7 +19,7 @@ pub(crate) const UNPLACED: OneWay<NodeId> = OneWay::new(OneWayId::UnplacedReplic
 /// The controller repeats that notice more often, for as long as it is true.
 const UNPLACED_FOR: Duration = Duration::from_secs(15);
 /// A node gets no replicas for this long after a reassignment to it was cancelled. The time doubles with each
-/// cancellation, because a quota can leave less room than the file system reports.
+/// cancellation, because a quota can leave less headroom than the file system reports.
 const BACKOFF: Duration = Duration::from_secs(10);
 const BACKOFF_DOUBLINGS_MAX: u32 = 8;
 const BACKOFF_FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
@@ -36,7 +36,7 @@ pub(crate) enum Margin {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Room {
+pub(crate) struct Headroom {
     /// The free space above the reserve that new replicas can use, of all data directories together.
     pub spare_bytes: u64,
     /// The same of the fullest one that gets replicas. A replica cannot span directories.
@@ -45,13 +45,14 @@ pub(crate) struct Room {
     pub held_bytes: u64,
 }
 
-impl Room {
-    pub(crate) const NONE: Room = Room { spare_bytes: 0, least_spare_bytes: 0, held_bytes: 0 };
+impl Headroom {
+    pub(crate) const NONE: Headroom =
+        Headroom { spare_bytes: 0, least_spare_bytes: 0, held_bytes: 0 };
 
-    /// The room that is left after `bytes` more have arrived.
-    pub(crate) fn after(self, bytes: u64) -> Room {
+    /// The headroom that is left after `bytes` more have arrived.
+    pub(crate) fn after(self, bytes: u64) -> Headroom {
         let spare_bytes = self.spare_bytes.saturating_sub(bytes);
-        Room { spare_bytes, held_bytes: self.held_bytes.saturating_add(bytes), ..self }
+        Headroom { spare_bytes, held_bytes: self.held_bytes.saturating_add(bytes), ..self }
     }
 
     pub(crate) fn keeps(self, margin: Margin) -> bool {
@@ -59,31 +60,31 @@ impl Room {
     }
 }
 
-crate::wire_struct!(Room { spare_bytes, least_spare_bytes, held_bytes });
+crate::wire_struct!(Headroom { spare_bytes, least_spare_bytes, held_bytes });
 
 #[derive(Default)]
-pub(crate) struct Rooms {
-    known: RefCell<BTreeMap<NodeId, Room>>,
-    /// When the controller last found no room for the replicas that must leave a node.
+pub(crate) struct Headrooms {
+    known: RefCell<BTreeMap<NodeId, Headroom>>,
+    /// When the controller last found no headroom for the replicas that must leave a node.
     unplaced: RefCell<BTreeMap<NodeId, Instant>>,
     /// Until when a node gets no replicas, and how often that time has doubled. On shard 0 of the controller.
     backoffs: RefCell<BTreeMap<NodeId, (Instant, u32)>>,
 }
 
-impl Rooms {
+impl Headrooms {
     /// What a node, which may be this one, has reported last.
-    pub(crate) fn of(&self, node: NodeId) -> Option<Room> {
+    pub(crate) fn of(&self, node: NodeId) -> Option<Headroom> {
         self.known.borrow().get(&node).copied()
     }
 
-    pub(crate) fn note(&self, node: NodeId, room: Option<Room>) {
-        match room {
-            Some(room) => self.known.borrow_mut().insert(node, room),
+    pub(crate) fn note(&self, node: NodeId, headroom: Option<Headroom>) {
+        match headroom {
+            Some(headroom) => self.known.borrow_mut().insert(node, headroom),
             None => self.known.borrow_mut().remove(&node),
         };
     }
 
-    /// How long ago the controller found no room for the replicas that must leave a node, if that is still current.
+    /// How long ago the controller found no headroom for the replicas that must leave a node, if that is still current.
     pub(crate) fn unplaced(&self, node: NodeId, now: Instant) -> Option<Duration> {
         Some(now.saturating_since(*self.unplaced.borrow().get(&node)?))
             .filter(|age| *age < UNPLACED_FOR)
@@ -115,6 +116,6 @@ pub(crate) async fn announce_unplaced(broker: &Broker, node: NodeId) {
 
 pub(crate) fn note_unplaced(broker: &Broker, node: NodeId) {
     if broker.image().member(node).is_some() {
-        broker.nodes().rooms().unplaced.borrow_mut().insert(node, broker.shard().now());
+        broker.nodes().headrooms().unplaced.borrow_mut().insert(node, broker.shard().now());
     }
 }

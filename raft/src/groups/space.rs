@@ -1,6 +1,6 @@
-//! Entries for which there may be no room: those of other nodes, and those that must be staged.
+//! Entries for which there may be no space: those of other nodes, and those that must be staged.
 //!
-//! raft-rs cannot give an entry back, so room is checked before it gets one. On the groups' shard.
+//! raft-rs cannot give an entry back, so space is checked before it gets one. On the groups' shard.
 
 use std::time::Duration;
 
@@ -11,7 +11,10 @@ use super::{Groups, Inner, RECORD_BYTES};
 use crate::transport::Incoming;
 use crate::{entry, EntryKind};
 
-/// After this time a payload for which the staging area had no room is proposed again.
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_raft::groups::room";
+
+/// After this time a payload for which the staging area had no space is proposed again.
 const STAGING_PAUSE: Duration = Duration::from_millis(10);
 /// Messages cause a turn at once when this many groups wait for one, which are then still in the CPU's caches.
 const READY_MAX: usize = 16;
@@ -20,7 +23,7 @@ const READY_MAX: usize = 16;
 pub type AcceptsRecords = Box<dyn Fn(GroupId, bool) -> bool>;
 
 impl Groups {
-    /// Handles a message from another node. Records for which there is no room are dropped, as if the
+    /// Handles a message from another node. Records for which there is no space are dropped, as if the
     /// message was lost: the leader sends them again. So are corrupt ones. Everything else is always accepted.
     /// The CRC-32C of all payloads in a row, if the transport knows it, saves reading them.
     pub fn receive(&self, mut incoming: Incoming, payloads_crc: Option<u32>) {
@@ -29,7 +32,7 @@ impl Groups {
         if is_oversized {
             self.inner.write();
         }
-        if self.inner.failed.borrow().is_none() && self.inner.has_room_for(&incoming) {
+        if self.inner.failed.borrow().is_none() && self.inner.has_space_for(&incoming) {
             let lost = self.inner.driver.borrow_mut().receive(incoming, payloads_crc);
             self.reread_refused();
             if is_oversized
@@ -40,7 +43,7 @@ impl Groups {
             if let Some((owner, corruption)) = lost {
                 self.fence(owner, &corruption.to_string());
                 if let Err(error) = self.inner.wal.fence_running(owner, corruption) {
-                    tracing::warn!(%owner, %error, "the fence of a replica is not in the log");
+                    tracing::warn!(target: LOG_TARGET, %owner, %error, "the fence of a replica is not in the log");
                 }
             }
         }
@@ -63,13 +66,13 @@ impl Groups {
         self.inner.control_max_bytes.set(max_bytes);
     }
 
-    /// The staging area makes room in the background, and tells nobody. So [`Groups::commits`] resolves soon.
-    pub(super) fn announce_room(&self) {
-        if !self.inner.announces_room.replace(true) {
+    /// The staging area makes space in the background, and tells nobody. So [`Groups::commits`] resolves soon.
+    pub(super) fn announce_space(&self) {
+        if !self.inner.announces_space.replace(true) {
             let inner = self.inner.clone();
             let announce = async move {
                 inner.shard.sleep(STAGING_PAUSE).await;
-                inner.announces_room.set(false);
+                inner.announces_space.set(false);
                 inner.commits.notify_all();
             };
             self.inner.shard.spawn(announce).detach();
@@ -92,24 +95,24 @@ impl Inner {
 
     /// Whether the log accepts the records of a message now. They are counted until the next turn, which
     /// writes them.
-    fn has_room_for(&self, incoming: &Incoming) -> bool {
+    fn has_space_for(&self, incoming: &Incoming) -> bool {
         let entries = incoming.message.entries.iter().zip(&incoming.payloads);
         let records = entries.filter(|(entry, _)| has_records(entry));
         let bytes: usize = records.map(|(_, payload)| payload.len() + RECORD_BYTES).sum();
         if bytes == 0 {
             return true;
         }
-        if !self.driver.borrow().has_room_to_follow(incoming.group, bytes as u64) {
+        if !self.driver.borrow().has_space_to_follow(incoming.group, bytes as u64) {
             return false;
         }
-        // A message may be longer than the whole log: it is accepted while there is some room.
+        // A message may be longer than the whole log: it is accepted while there is some space.
         let bytes = self.proposed_bytes.get() + (bytes as u64).min(self.turn_max_bytes);
         let waiting = self.driver.borrow().waiting_bytes();
-        let has_room = self.wal.has_room_to_follow(waiting + bytes);
-        if has_room {
+        let has_space = self.wal.has_space_to_follow(waiting + bytes);
+        if has_space {
             self.proposed_bytes.set(bytes);
         }
-        has_room
+        has_space
     }
 }
 

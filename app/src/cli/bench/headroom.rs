@@ -1,7 +1,7 @@
-//! Keeps a run from filling a disk. *Room* is the free space above a broker's reserve.
+//! Keeps a run from filling a disk. *Headroom* is the free space above a broker's reserve.
 //!
-//! The least room among the brokers of the topic limits its bytes. Other writers, kept WAL files and
-//! nodes on one disk take more than that predicts, so the room is also watched during the run.
+//! The least headroom among the brokers of the topic limits its bytes. Other writers, kept WAL files and
+//! nodes on one disk take more than that predicts, so the headroom is also watched during the run.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::failure::{Exit, Failure};
 
 /// For a broker that reports none: the default of `disk_reserve_bytes`.
 const ASSUMED_RESERVE_BYTES: u64 = 1 << 30;
-/// A run ends when only this part of the room is left.
+/// A run ends when only this part of the headroom is left.
 const LEFT_DIVISOR: u64 = 8;
 /// The pause between two checks lets such a disk fill only that part, within these limits.
 const FAST_DISK_BYTES_PER_SECOND: f64 = 2e9;
@@ -29,7 +29,7 @@ const UNKNOWN: &str = "the free disk space of a broker is unknown";
 const REMEDY: &str = "grant the user Describe on the cluster, add the admin port to -b, or set \
                       --max-bytes to what each disk can spare";
 
-pub(crate) struct Room {
+pub(crate) struct Headroom {
     brokers: Vec<i32>,
     /// Where to ask over HTTP, for a user who may not describe the cluster.
     http: Option<String>,
@@ -37,18 +37,23 @@ pub(crate) struct Room {
     initial_bytes: Vec<u64>,
 }
 
-impl Room {
-    pub(crate) async fn measure(session: &Session, layout: &Layout, http: Option<String>) -> Room {
-        let mut room = Room { brokers: layout.holders.clone(), http: None, initial_bytes: vec![] };
-        room.initial_bytes = room.bytes(session).await;
-        if room.initial_bytes.is_empty() && http.is_some() {
-            room.http = http;
-            room.initial_bytes = room.bytes(session).await;
+impl Headroom {
+    pub(crate) async fn measure(
+        session: &Session,
+        layout: &Layout,
+        http: Option<String>,
+    ) -> Headroom {
+        let mut headroom =
+            Headroom { brokers: layout.holders.clone(), http: None, initial_bytes: vec![] };
+        headroom.initial_bytes = headroom.bytes(session).await;
+        if headroom.initial_bytes.is_empty() && http.is_some() {
+            headroom.http = http;
+            headroom.initial_bytes = headroom.bytes(session).await;
         }
-        room
+        headroom
     }
 
-    /// Lowers the plan's limit, and returns whether a disk is the reason. If the room is unknown and
+    /// Lowers the plan's limit, and returns whether a disk is the reason. If the headroom is unknown and
     /// the user has named no limit, the run takes `blind_bytes`, or fails without them.
     pub(crate) fn limit(&self, plan: &mut Plan, blind_bytes: Option<u64>) -> Result<bool, Failure> {
         if self.initial_bytes.len() < self.brokers.len() {
@@ -92,8 +97,9 @@ impl Room {
     }
 }
 
-pub(crate) fn shortage(room_bytes: u64) -> Failure {
-    let message = format!("the disk of a broker has only {} above its reserve", size(room_bytes));
+pub(crate) fn shortage(headroom_bytes: u64) -> Failure {
+    let message =
+        format!("the disk of a broker has only {} above its reserve", size(headroom_bytes));
     Failure::new(Exit::Failed, message).hint("make room on it first")
 }
 
