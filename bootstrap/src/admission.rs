@@ -30,7 +30,7 @@ use wal::{NodeId, ReplicaId};
 
 use crate::demands::{self, Demand};
 use crate::duplicates::{self, Applicants};
-use crate::formation::FormationError;
+use crate::formation_driver::FormationError;
 use crate::places::Contacts;
 use crate::retention;
 

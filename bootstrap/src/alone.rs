@@ -12,7 +12,7 @@ use thiserror::Error;
 use wal::directories::Directories;
 use wal::WalOptions;
 
-use crate::formation::{self, FormationError};
+use crate::formation_driver::{self, FormationError};
 use crate::identity::{random_uuid, Identity, IdentityError};
 
 /// Why a node cannot go on alone.
@@ -44,7 +44,7 @@ impl Remains {
     pub async fn read(shard: &Shard, directories: &Directories) -> Result<Remains, AloneError> {
         let data = directories.first();
         let identity = Identity::load(data).await?.ok_or(AloneError::NoCluster)?;
-        let stored = formation::stored(data).await?.ok_or(AloneError::NoCluster)?;
+        let stored = formation_driver::stored(data).await?.ok_or(AloneError::NoCluster)?;
         let site = Site::open(shard, directories.clone(), NodeId(identity.node_id)).await?;
         let site = site.ok_or(AloneError::NoCluster)?;
         let survey = site.survey_alone()?;
@@ -64,7 +64,7 @@ impl Remains {
         let address = Address { host, kafka_port, raft_port };
         // From now on the other nodes are refused. Until the logs say the same, this one waits for them in vain.
         let stored = self.stored.alone(random_uuid(shard), address).ok_or(AloneError::NoCluster)?;
-        data.replace(formation::FILE, &stored.encode()).await?;
+        data.replace(formation_driver::FILE, &stored.encode()).await?;
         let options = log_options(self.site.shards());
         Ok(self.site.stand_alone(&self.survey, options).await?)
     }

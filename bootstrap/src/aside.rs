@@ -10,7 +10,7 @@ use rt::{Dir, Shard};
 use wal::directories::{Directories, MARK_FILE};
 use wal::layout::WAL_DIRECTORY;
 
-use crate::{copies, duplicates, formation, identity};
+use crate::{copies, duplicates, formation_driver, identity};
 
 pub(crate) const REMOVED: &str = "removed";
 const REJOINS: &str = "rejoins";
@@ -22,7 +22,7 @@ const DATA: [&str; 13] = [
     duplicates::REJECTED_FILE,
     wal::ages::AGE_FILE,
     identity::FILE,
-    formation::FILE,
+    formation_driver::FILE,
     "layout",
     WAL_DIRECTORY,
     wal::offline::OFFLINE_DIRECTORY,

@@ -12,7 +12,7 @@ use replication::{AskError, ConflictKind, ConnectError, Network, Refusal};
 use rt::{Dir, Mutation, Shard};
 use wal::NodeId;
 
-use crate::formation::FormationError;
+use crate::formation_driver::FormationError;
 
 /// Contains the Raft address with which this directory last served clients.
 pub(crate) const ADDRESS_FILE: &str = "address";

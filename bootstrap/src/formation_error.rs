@@ -9,7 +9,7 @@ use thiserror::Error;
 use wal::NodeId;
 
 use crate::copies::COPY_FILE;
-use crate::formation::FILE;
+use crate::formation_driver::FILE;
 
 /// Why the node belongs to no cluster.
 #[derive(Debug, Error)]

@@ -14,7 +14,7 @@ use shards::metadata::{FORMAT_LEVEL, META_OWNER};
 use shards::nodes::raft_address;
 use wal::layout::Layout;
 
-use crate::formation::{self, FormationError};
+use crate::formation_driver::{self, FormationError};
 use crate::identity::Identity;
 use crate::StartError;
 
@@ -82,7 +82,7 @@ pub(crate) async fn begin(
     }
     // Without a list nobody can be asked. But the members of a cluster keep calling a node that they have lost.
     if cluster.peers.len() <= 1 {
-        shard.sleep(formation::LISTEN_TIME).await;
+        shard.sleep(formation_driver::LISTEN_TIME).await;
     }
     let refused = network.stats().handshakes_refused;
     if [Refusal::Cluster, Refusal::Version]
@@ -96,7 +96,7 @@ pub(crate) async fn begin(
     // Releases below this level would take the founding member's replica for another one.
     (identity.format_level, identity.metadata_replica) = (FORMAT_LEVEL, Some(META_OWNER.replica));
     identity.store(data).await?;
-    data.replace(formation::FILE, &Stored::grown(config).encode()).await?;
+    data.replace(formation_driver::FILE, &Stored::grown(config).encode()).await?;
     tracing::info!(
         "This broker has stood alone, and is now the first member of a cluster: others can join it"
     );

@@ -24,7 +24,7 @@ use uuid::Uuid;
 use wal::layout::WAL_DIRECTORY;
 use wal::ReplicaId;
 
-use crate::formation;
+use crate::formation_driver;
 
 /// Name of the file within the data directory.
 pub const FILE: &str = "node";
@@ -122,7 +122,7 @@ impl Identity {
         }
         // Until it has voted, or belongs to a cluster, its id can be corrected.
         let is_known = identity.founded || identity.metadata_replica.is_some();
-        if identity.node_id != node_id && (is_known || data.exists(formation::FILE).await?) {
+        if identity.node_id != node_id && (is_known || data.exists(formation_driver::FILE).await?) {
             return Err(IdentityError::OtherNode { found: identity.node_id, configured: node_id });
         }
         Ok(Some(identity))

@@ -15,7 +15,7 @@ use shards::Broker;
 
 use crate::copies::ADDRESS_FILE;
 use crate::demands::Demand;
-use crate::{formation, membership, StartError, IDENTITY_FILE};
+use crate::{formation_driver, membership, StartError, IDENTITY_FILE};
 
 pub(crate) const FILE: &str = "security";
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ async fn update(broker: &Broker, stored: &mut Option<LastStart>) -> std::io::Res
 /// Fails if a node that has had no cluster lacks the security of its last start.
 pub(crate) async fn check_if_alone(data: &Dir, options: &Options) -> Result<(), StartError> {
     // The cluster of a member may have lowered its demands meanwhile.
-    if formation::stored(data).await?.is_some() {
+    if formation_driver::stored(data).await?.is_some() {
         return Ok(());
     }
     // `security profile --relax` may be newer than the file, so the metadata decides about the profile.

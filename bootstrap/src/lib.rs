@@ -17,7 +17,7 @@ mod discovery;
 mod duplicates;
 mod faults;
 mod findings;
-mod formation;
+mod formation_driver;
 mod formation_error;
 mod growth;
 mod identity;
@@ -66,7 +66,7 @@ use crate::copies::CopyGuard;
 pub use alone::{AloneError, Remains};
 pub use demands::Demand;
 pub use discovery::check_provider;
-pub use formation::FormationError;
+pub use formation_driver::FormationError;
 pub use identity::{Identity, IdentityError, FILE as IDENTITY_FILE};
 pub use last_start::compare_with_last_start;
 pub use membership::check_peers;
@@ -223,7 +223,7 @@ async fn start_in_steps(
     let (mut joined, mut waiting_room, reason) = (None, None, Reason::default());
     let (prepared, flush_cost) = if shard.id() == ShardId(0) {
         Box::pin(last_start::check_if_alone(&data, options)).await?;
-        let channel = formation::inbox();
+        let channel = formation_driver::inbox();
         if options.cluster.is_some() {
             waiting_room = open_waiting_room(shard, options, &reason, &channel.0)?;
         }
@@ -287,7 +287,7 @@ fn open_waiting_room(
     shard: &Shard,
     options: &Options,
     reason: &Reason,
-    inbox: &formation::Inbox,
+    inbox: &formation_driver::Inbox,
 ) -> Result<Option<WaitingRoom>, StartError> {
     reason.set("the start is under way");
     let room = WaitingRoom::open(shard, options, reason.clone(), Rc::new(inbox.clone()));

@@ -16,7 +16,7 @@ use crate::admission::{Qualities, Wish};
 use crate::copies::CopyGuard;
 use crate::demands::Demand;
 use crate::discovery::{Finder, Own};
-use crate::formation::{self, FormationError, Formed, Inbox, Inputs, Knowledge};
+use crate::formation_driver::{self, FormationError, Formed, Inbox, Inputs, Knowledge};
 use crate::identity::Identity;
 use crate::places::{Places, Search, JOIN};
 use crate::{aside, duplicates, growth, removal, validation, Prepared, StartError};
@@ -26,7 +26,7 @@ pub(crate) struct Joined {
     pub network: Network,
     /// Of the driver of the founding protocol.
     pub inbox: Inbox,
-    /// See [`formation::Formed::request`].
+    /// See [`formation_driver::Formed::request`].
     pub request: Message,
     pub guard: CopyGuard,
 }
@@ -41,7 +41,7 @@ pub(crate) async fn join(
     reason: &Reason,
     (inbox, inputs): (Inbox, Inputs),
 ) -> Result<Option<Joined>, StartError> {
-    let stored = formation::stored(data).await?;
+    let stored = formation_driver::stored(data).await?;
     let known = stored.as_ref().and_then(Stored::cluster);
     validation::check_membership(options, Some(&prepared.identity), known)?;
     let Some(cluster) = &options.cluster else { return Ok(None) };
@@ -130,7 +130,7 @@ async fn find(
     let network = network.map_or_else(open, Ok)?;
     if grows {
         Box::pin(growth::begin((shard, data, &network), (cluster, &config), identity)).await?;
-        stored = formation::stored(data).await?;
+        stored = formation_driver::stored(data).await?;
     }
     let (has_metadata, may_change_id) = (identity.founded, options.healing.may_change_id);
     let pinned = options.cluster_id;
@@ -141,10 +141,11 @@ async fn find(
     if let Some(finder) = finder {
         shard.spawn(finder.watch(shard.clone(), network.clone(), inbox)).detach();
     }
-    let forming = Box::pin(formation::form(shard, data, &network, knowledge, channel, reason));
+    let forming =
+        Box::pin(formation_driver::form(shard, data, &network, knowledge, channel, reason));
     match forming.await {
         Err(FormationError::Taken(node))
-            if may_change_id && formation::stored(data).await?.is_none() =>
+            if may_change_id && formation_driver::stored(data).await?.is_none() =>
         {
             Err(FormationError::IdInUse(node).into())
         }
@@ -281,7 +282,7 @@ fn open_network(
     config.limits.beat_every = heartbeat_interval / 2;
     // Others may hear it a little longer than this node.
     config.limits.silent_after = election_timeout * 6 / 5;
-    let opened = Network::start(shard, config, formation::founding_handler(inbox));
+    let opened = Network::start(shard, config, formation_driver::founding_handler(inbox));
     let network = opened.map_err(|error| FormationError::RaftPort(port, error))?;
     network.demand_level(identity.format_level);
     options.cluster_id.into_iter().for_each(|id| network.expect_cluster(id));

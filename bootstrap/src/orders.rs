@@ -11,7 +11,7 @@ use shards::connections::orders::Order;
 use shards::nodes::{raft_address, RAFT_PORT};
 use shards::orders::{Orders, Outcome};
 
-use crate::formation::{Driver, Inbox, Input};
+use crate::formation_driver::{Driver, Inbox, Input};
 
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 

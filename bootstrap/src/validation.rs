@@ -17,7 +17,7 @@ use wal::offline::REPLACE_FILE;
 
 use crate::aside::REMOVED;
 use crate::copies::COPY_FILE;
-use crate::{check_peers, formation, growth, FormationError, Identity, StartError};
+use crate::{check_peers, formation_driver, growth, FormationError, Identity, StartError};
 
 /// Fails if a start would reject the directories. Returns whether they record a cluster's bootstrap.
 pub async fn check_data_dirs(shard: &Shard, options: &Options) -> Result<bool, StartError> {
@@ -45,7 +45,7 @@ pub async fn check_data_dirs(shard: &Shard, options: &Options) -> Result<bool, S
     if let (Some(identity), Some(layout), Some(directories)) = (&identity, &layout, &directories) {
         check_layout(identity, layout, directories).await?;
     }
-    let stored = formation::stored(&data).await?;
+    let stored = formation_driver::stored(&data).await?;
     let known = stored.as_ref().and_then(Stored::cluster);
     check_membership(options, identity.as_ref(), known)?;
     if known.is_some() && data.exists(COPY_FILE).await? {

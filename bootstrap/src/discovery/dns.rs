@@ -13,7 +13,7 @@ use shards::nodes::raft_address;
 use super::steadiness::Steadiness;
 use super::{Own, RETRY_PAUSE};
 use crate::census::Reading;
-use crate::formation::{Inbox, Input};
+use crate::formation_driver::{Inbox, Input};
 use crate::places::Search;
 
 /// What a record's time to live is held to, so that a response is neither asked for all the time nor believed

@@ -17,7 +17,7 @@ use shards::config::GossipOptions;
 
 use super::gossip::{self as talk, Talk};
 use super::{Own, RETRY_PAUSE};
-use crate::formation::{Inbox, Input};
+use crate::formation_driver::{Inbox, Input};
 use crate::places::Places;
 
 /// A firewall may drop TCP to a gossip port, and gossip must not wait long for that. A Raft port that is slower still

@@ -11,7 +11,7 @@ use shards::config::{GossipOptions, Timings};
 use shards::nodes::raft_address;
 
 use super::Own;
-use crate::formation::{FormationError, Inbox};
+use crate::formation_driver::{FormationError, Inbox};
 use crate::places::{Places, Search};
 
 /// The method's names in messages: for the nodes that gossip has found, and for the configured addresses. Nodes that

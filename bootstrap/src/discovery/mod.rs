@@ -21,7 +21,7 @@ use shards::connections::waiting::Reason;
 use shards::nodes::raft_address;
 use uuid::Uuid;
 
-use crate::formation::{FormationError, Inbox};
+use crate::formation_driver::{FormationError, Inbox};
 use crate::places::{Places, Search};
 
 pub use registries::check_provider;

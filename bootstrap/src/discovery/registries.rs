@@ -9,7 +9,7 @@ use shards::connections::waiting::Reason;
 use shards::nodes::raft_address;
 
 use super::{Own, RETRY_PAUSE};
-use crate::formation::Inbox;
+use crate::formation_driver::Inbox;
 use crate::places::{Places, Search};
 
 /// Providers limit how often they are asked.

@@ -38,6 +38,9 @@ use crate::replaced_founders::ReplacedFounders;
 use crate::signs::Signs;
 use crate::{findings, growth};
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_bootstrap::formation";
+
 /// Name of the file within the data directory that holds what the node has promised.
 pub(crate) const FILE: &str = "founding";
 /// For how long a response is waited for.
@@ -341,7 +344,7 @@ pub(crate) async fn form(
     match decision.await.expect("the driver runs for as long as the shard")? {
         Decision::Found(cluster) => Ok(formed(cluster, None)),
         Decision::Join { cluster, .. } => {
-            tracing::info!("The cluster {} exists: node {own} joins it", cluster.nodes());
+            tracing::info!(target: LOG_TARGET, "The cluster {} exists: node {own} joins it", cluster.nodes());
             contacts.add(addresses_of(&cluster));
             let request = (request.clone(), wish, qualities);
             let admitted =
@@ -713,9 +716,9 @@ impl Driver {
         }
         for line in log {
             match line.level {
-                Level::Info => tracing::info!("{}", line.text),
-                Level::Warn => tracing::warn!("{}", line.text),
-                Level::Error => tracing::error!("{}", line.text),
+                Level::Info => tracing::info!(target: LOG_TARGET, "{}", line.text),
+                Level::Warn => tracing::warn!(target: LOG_TARGET, "{}", line.text),
+                Level::Error => tracing::error!(target: LOG_TARGET, "{}", line.text),
             }
         }
         if let Some((decision, decided)) = decision.and_then(|it| Some((it, self.decided.take()?)))
@@ -761,12 +764,14 @@ impl Driver {
             match response {
                 Ok(reply) => match Message::decode(&reply.body) {
                     Ok(message) => drop(inbox.send_now(Input::Response(message))),
-                    Err(error) => tracing::warn!("{address} gave a malformed response: {error}"),
+                    Err(error) => {
+                        tracing::warn!(target: LOG_TARGET, "{address} gave a malformed response: {error}")
+                    }
                 },
                 Err(error) if admission::is_taken(&error) => drop(inbox.send_now(Input::Taken)),
                 Err(AskError::Myself) => {}
                 Err(error) => {
-                    tracing::debug!("{address} does not respond: {error}");
+                    tracing::debug!(target: LOG_TARGET, "{address} does not respond: {error}");
                     let _ = inbox.send_now(Input::Failed(address, error));
                 }
             }
