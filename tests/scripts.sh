@@ -68,7 +68,7 @@ part_parts() {
     done <<'END'
 gate programs formatting linters scripts systemd-unit console-build dependencies clippy tests build other-crates readme kills
 gate epoll-rt old-kernel-rt clients-short cluster-short
-simulation sim-founding sim-mutations sim-broker sim-cluster sim-distant sim-operator sim-transactions sim-backup sim-parts
+simulation sim-formation sim-mutations sim-broker sim-cluster sim-distant sim-operator sim-transactions sim-backup sim-parts
 simulation sim-long fuzzers-build fuzzers
 clients clients older-clients exactly-once differential differential-faults restarts security stores issuer console links schemas
 faults cluster disks limits backup discovery sites epoll-kills epoll-cluster old-kernel-kills old-kernel-cluster broker-long
@@ -232,7 +232,7 @@ END
     ln -s "$work/program" program
     program bin/cargo <<'END'
 while [ "$1" != -- ]; do shift; done
-for package in chronik-{wal,shards,log,simulated,founding}; do
+for package in chronik-{wal,shards,log,simulated,formation}; do
     CARGO_PKG_NAME=$package tests/select.sh --runner ./program "${@:2}" --quiet || exit 1
 done
 END
@@ -261,13 +261,13 @@ part_simulate() {
     fake_cargo
     copy tests/simulate.sh
     check "tests/simulate.sh passes in every mode if the tests do"
-    for mode in 5 --cluster --parts --mutations --founding --long --search; do run tests/simulate.sh $mode; done
+    for mode in 5 --cluster --parts --mutations --formation --long --search; do run tests/simulate.sh $mode; done
     check "tests/simulate.sh fails if one of several programs aborts or fails"
     fails env ABORTS=chronik-shards tests/simulate.sh --parts
     prints ' FAILED$'
     fails env FAILS=chronik-wal tests/simulate.sh --parts
     prints 'on purpose'
-    fails env ABORTS=chronik-founding tests/simulate.sh --founding
+    fails env ABORTS=chronik-formation tests/simulate.sh --formation
     check "a search begins at another seed each time, and prints a command that repeats a failure"
     [ "$(tests/simulate.sh --search 1 | grep ^seeds)" != "$(tests/simulate.sh --search 1 | grep ^seeds)" ] || wrong "the same seeds"
     fails env FAILS=chronik-simulated CHRONIK_ROUND_TRIP_MS=80 tests/simulate.sh --search 1

@@ -9,7 +9,7 @@
 #   tests/simulate.sh --mutations                           the deliberate faults that take too long for `cargo test`
 #   tests/simulate.sh --large                               66 nodes, and 30 nodes with 100,000 partitions
 #   tests/simulate.sh --day                                 three sites for a day, with jitter and loss
-#   tests/simulate.sh --founding [STATES, 200000] [RUNS, 2000]   every order of events in the founding of a cluster, so many states in
+#   tests/simulate.sh --formation [STATES, 200000] [RUNS, 2000]   every order of events in the formation of a cluster, so many states in
 #                                                           each search, and random histories of 3, 5 and 7 nodes
 # FIRST may be `fresh`, which is a random seed. With several values of FIRST, SEEDS seeds run from each.
 # `--seconds N` before SEEDS begins no seed after that time; SEEDS may be left out then, and FIRST is 1000.
@@ -35,7 +35,7 @@ long       chronik-simulated  --test simulated  -- ^cluster::large::
 mutations  chronik-simulated  --test simulated  -- ^cluster::.*mutation_ ^simulation::.*mutation_ --ignored
 large      chronik-simulated  --test simulated  -- ^cluster::large:: --ignored
 day        chronik-simulated  --test simulated  -- ^cluster::sites::.*a_day_ --ignored
-founding   chronik-founding   --lib             -- ^tests::search:: ^tests::simulation::
+formation  chronik-formation  --lib             -- ^tests::search:: ^tests::simulation::
 END
 }
 
@@ -56,7 +56,7 @@ case ${1:-} in
     mode=parts default=30
     export CHRONIK_DAMAGE=1 CHRONIK_POINTS=150 CHRONIK_REPAIRS=100
     ;;
---long | --mutations | --founding | --large | --day) mode=${1#--} ;;
+--long | --mutations | --formation | --large | --day) mode=${1#--} ;;
 esac
 [ $mode = broker ] || shift
 export RUST_BACKTRACE=0 CHRONIK_LONG=1 CHRONIK_THREADS="${CHRONIK_THREADS:-$(nproc)}"
@@ -66,9 +66,9 @@ if [ "${1:-}" = --seconds ]; then
     shift 2
 fi
 firsts=()
-if [ $mode = founding ]; then
-    count CHRONIK_FOUNDING_STATES "${1:-200000}"
-    count CHRONIK_FOUNDING_RUNS "${2:-2000}"
+if [ $mode = formation ]; then
+    count CHRONIK_FORMATION_STATES "${1:-200000}"
+    count CHRONIK_FORMATION_RUNS "${2:-2000}"
 elif [ $mode = broker ] || [ $mode = cluster ] || [ $mode = parts ]; then
     count CHRONIK_SEEDS "${1:-$default}"
     for first in "${2:-$first}" "${@:3}"; do

@@ -16,7 +16,7 @@ pub(crate) enum Exit {
     Machine = 3,
     /// The data directory cannot be used: in use, not writable, corrupt, of a newer format.
     DataDirectory = 4,
-    /// No cluster was founded or joined in time.
+    /// No cluster was formed or joined in time.
     NoCluster = 5,
     /// `diff` has found that the cluster differs from the files.
     Drift = 6,

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use founding::{Address, Body, Message, Peer, Replaces, Sender};
+use formation::{Address, Body, Message, Peer, Replaces, Sender};
 use replication::{AskError, ConnectError, Handshake, Network, Refusal};
 use rt::local::oneshot;
 use rt::{Dir, Instant, Shard};
@@ -287,7 +287,7 @@ async fn admit(
 /// Why the settings of a new node keep it out.
 fn objection(broker: &Broker, from: &Sender, shown: &Shown) -> Option<String> {
     let (node, image) = (from.node, broker.image());
-    // A listed node may start after the founding. Members connect only to the address in their list.
+    // A listed node may start after the formation. Members connect only to the address in their list.
     let is_awaited = image.member(node).is_none() && listed(broker).any(|peer| peer.node == node);
     let reason = if !is_awaited
         && !shown.handshake.has_tls
@@ -346,7 +346,7 @@ async fn make_space(
     }
 }
 
-/// The list names the founders, and need not change when one of them is replaced. So a node that has come later is
+/// The list names the initial members, and need not change when one of them is replaced. So a node that has come later is
 /// where it says, if that is another place. Its Raft port alone may differ: the list may name a relay.
 fn note_place(broker: &Broker, from: &Sender) {
     let Address { host, kafka_port, raft_port } = &from.address;
@@ -356,15 +356,14 @@ fn note_place(broker: &Broker, from: &Sender) {
         listed => (&it.host, listed) == (host, *kafka_port),
     };
     let is_elsewhere = peers.any(|it| it.node == from.node && !is_there(it));
-    let has_moved = is_elsewhere && !is_founder(broker, from.uuid);
+    let has_moved = is_elsewhere && !is_initial_member(broker, from.uuid);
     broker.nodes().note_moved(from.node, has_moved.then(|| raft_address(host, *raft_port)));
 }
 
-pub(crate) fn is_founder(broker: &Broker, node: Uuid) -> bool {
-    broker
-        .nodes()
-        .membership()
-        .is_some_and(|it| it.founders.iter().any(|founder| founder.uuid == node))
+pub(crate) fn is_initial_member(broker: &Broker, node: Uuid) -> bool {
+    broker.nodes().membership().is_some_and(|it| {
+        it.initial_members.iter().any(|initial_member| initial_member.uuid == node)
+    })
 }
 
 /// Has all members know where a node is that is not listed, and new or moved: they must reach it before it can

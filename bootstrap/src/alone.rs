@@ -1,9 +1,9 @@
-//! A forced founding: one node goes on alone with what it has, after the others are lost for good.
+//! A forced formation: one node goes on alone with what it has, after the others are lost for good.
 //!
 //! For a stopped node, whose data directory the caller has locked. The caller also has to make sure that no other
 //! node runs, and that an operator wants this.
 
-use founding::Address;
+use formation::Address;
 use rt::{Dir, Shard};
 use shards::config::PeerOptions;
 use shards::metadata::NodeId;
@@ -32,10 +32,10 @@ pub enum AloneError {
     Directory(#[from] std::io::Error),
 }
 
-/// What a forced founding would work on.
+/// What a forced formation would work on.
 pub struct Remains {
     site: Site,
-    stored: founding::Stored,
+    stored: formation::Stored,
     pub survey: Survey,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Kubernetes starts it again with its old volume. The node notes its removal in the file `removed`, which names a
 //! directory. The next start moves all its data there, and renames the file to `rejoins`. While that file exists, the
-//! node founds no cluster, and asks to stand by. Every step can be repeated, and no data is deleted.
+//! node forms no cluster, and asks to stand by. Every step can be repeated, and no data is deleted.
 
 use std::io;
 

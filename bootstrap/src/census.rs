@@ -1,4 +1,4 @@
-//! Which nodes the service records name, for a founding without `bootstrap_expect`. On shard 0.
+//! Which nodes the service records name, for a formation without `bootstrap_expect`. On shard 0.
 //!
 //! Nodes are counted, not records: two records may lead to one node. A node that has responded is remembered after
 //! its record has gone, because DNS that checks health shows each part of a partitioned network only itself. Plain state,
@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use founding::{Named, PeerSet, NAMED_MIN};
+use formation::{Named, PeerSet, NAMED_MIN};
 use replication::NodeUuid;
 use rt::Instant;
 use wal::NodeId;
@@ -16,7 +16,7 @@ use crate::places::SILENCE;
 /// One response of DNS.
 pub(crate) struct Reading {
     pub addresses: BTreeSet<String>,
-    /// Why these nodes must not found a cluster yet, even if all of them respond.
+    /// Why these nodes must not form a cluster yet, even if all of them respond.
     pub wait: Option<String>,
     /// After this time the response says nothing about the records.
     pub valid_until: Instant,
@@ -72,7 +72,7 @@ impl Census {
         self.dropped().map(|(_, (address, _))| address.clone())
     }
 
-    /// What the founding needs to know, and why it must wait, as sentences for operators.
+    /// What the formation needs to know, and why it must wait, as sentences for operators.
     pub(crate) fn view(&self, now: Instant) -> (Named, Vec<String>) {
         let Some(reading) = &self.reading else { return (Named::default(), Vec::new()) };
         let responded: BTreeSet<_> =

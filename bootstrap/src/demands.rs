@@ -64,7 +64,7 @@ impl Demand {
         Demand::ALL.into_iter().find(|demand| demand.to_string() == reason)
     }
 
-    /// No message of the founding begins with a mark.
+    /// No message of the formation begins with a mark.
     fn mark(self) -> &'static [u8] {
         match self {
             Demand::Acls => b"\xffacls\xff",

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
-use founding::Sender;
+use formation::Sender;
 use replication::{Conflict, ConflictKind};
 use rt::{Dir, Instant, Mutation};
 use shards::nodes::raft_address;

@@ -1,6 +1,6 @@
 //! Why no node of this cluster responds at an address where something does respond. On shard 0.
 //!
-//! An operator who has named the wrong port must not be told to start a node that runs. The driver of the founding
+//! An operator who has named the wrong port must not be told to start a node that runs. The formation driver
 //! reports each failed request here; other protocols are looked for in the background, and rarely. Only for messages.
 
 use std::cell::RefCell;

@@ -1,8 +1,8 @@
 //! Whom a waiting node has found, how, and who is missing, in parts for the console.
 //!
-//! It only reads what the founding and the broker know. On shard 0.
+//! It only reads what the formation and the broker know. On shard 0.
 
-use founding::{PeerState, Status};
+use formation::{PeerState, Status};
 use rt::Instant;
 use shards::connections::waiting::{Findings, Method, Sought};
 use shards::nodes::raft_address;
@@ -11,8 +11,8 @@ use wal::NodeId;
 
 use crate::places::Places;
 
-/// Before the node belongs to a cluster. `signs` says why it founds none, if it has such a reason.
-pub(crate) fn of_founding(
+/// Before the node belongs to a cluster. `signs` says why it forms none, if it has such a reason.
+pub(crate) fn of_formation(
     status: &Status,
     places: &Places,
     is_listed: impl Fn(NodeId) -> bool,

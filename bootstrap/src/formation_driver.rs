@@ -1,6 +1,6 @@
-//! How this node comes to belong to a cluster: the driver of the founding protocol. On shard 0.
+//! How this node comes to belong to a cluster: the driver of the formation protocol. On shard 0.
 //!
-//! The protocol itself, `founding`, is a pure state machine. Here its effects take place, in their
+//! The protocol itself, `formation`, is a pure state machine. Here its effects take place, in their
 //! order: what it must remember is durable before anybody hears a response. It runs for as long as the
 //! process, because a member responds to nodes that come late.
 
@@ -12,8 +12,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use founding::{
-    Address, Body, Cluster, Config, Decision, Effects, Founders, Founding, Level, Message,
+use formation::{
+    Address, Body, Cluster, Config, Decision, Effects, Formation, InitialMembers, Level, Message,
     Replaces, Stored, TICK,
 };
 use replication::{
@@ -34,7 +34,7 @@ use crate::census::{Census, Reading};
 use crate::duplicates::Applicants;
 pub use crate::formation_error::FormationError;
 use crate::places::Places;
-use crate::replaced_founders::ReplacedFounders;
+use crate::replaced_initial_members::ReplacedInitialMembers;
 use crate::signs::Signs;
 use crate::{findings, growth};
 
@@ -47,7 +47,7 @@ pub(crate) const FILE: &str = "founding";
 const ASK_LIMIT: Duration = Duration::from_secs(2);
 /// So many pending hellos to places may be on their way. Gossip without a key may name hundreds that do not exist.
 const HELLOS_MAX: usize = 64;
-/// For how long a node listens that is about to found a cluster alone. Others call a lost one more often.
+/// For how long a node listens that is about to form a cluster alone. Others call a lost one more often.
 pub(crate) const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// How often a node that has moved says so.
 const TELL_TICKS: u8 = 10;
@@ -80,7 +80,7 @@ pub(crate) enum Input {
     Failed(String, AskError),
     /// Gossip has responded at this address, and no Raft port.
     Gossips(String),
-    /// DNS has responded, and the records say who founds the cluster.
+    /// DNS has responded, and the records say who forms the cluster.
     Read(Reading),
     /// A method has found nodes at these addresses, and at no others.
     Found(&'static str, BTreeSet<String>),
@@ -118,7 +118,7 @@ pub(crate) struct Inbox {
     is_member: Rc<Cell<bool>>,
 }
 
-impl replication::Founding for Inbox {
+impl replication::Formation for Inbox {
     fn respond(
         &self,
         from: &Identity,
@@ -133,7 +133,7 @@ impl replication::Founding for Inbox {
     }
 }
 
-/// A node that founds a cluster alone has nobody to ask whether it did so before, with a disk that it has lost.
+/// A node that forms a cluster alone has nobody to ask whether it did so before, with a disk that it has lost.
 /// The other nodes of that cluster still look for it, so it listens to them first. Returns whether one has greeted it.
 async fn listen(
     shard: &Shard,
@@ -210,7 +210,7 @@ impl Inbox {
     }
 
     /// Nodes may be at these addresses, `HOST:PORT`, and at no others, as far as `method` has found. Messages name
-    /// it. Somebody must respond at each of them before nodes that are not listed found a cluster.
+    /// it. Somebody must respond at each of them before nodes that are not listed form a cluster.
     pub(crate) fn look_at(&self, method: &'static str, addresses: BTreeSet<String>) {
         let _ = self.inputs.send_now(Input::Found(method, addresses));
     }
@@ -242,13 +242,13 @@ impl Inbox {
 /// On the other shards, where nobody asks.
 pub(crate) struct Nobody;
 
-impl replication::Founding for Nobody {
+impl replication::Formation for Nobody {
     fn respond(&self, _: &Identity, _: Handshake, _: Bytes) -> LocalFuture<Option<Bytes>> {
         Box::pin(std::future::ready(None))
     }
 }
 
-/// What the node remembers of a founding.
+/// What the node remembers of a formation.
 pub(crate) async fn stored(data: &Dir) -> Result<Option<Stored>, FormationError> {
     if !data.exists(FILE).await? {
         return Ok(None);
@@ -295,15 +295,15 @@ pub(crate) async fn form(
     let Knowledge { config, stored, places, has_metadata, wish, qualities, may_change_id, pinned } =
         knowledge;
     let is_new = stored.is_none();
-    let (own, uuid, founders) = (config.node, config.uuid, config.founders);
+    let (own, uuid, initial_members) = (config.node, config.uuid, config.initial_members);
     let (listed, contacts) = (listed_others(&config), places.contacts());
     contacts.add(listed.values().map(|peer| raft_address(&peer.host, peer.raft_port)));
     let known = stored.as_ref().and_then(Stored::cluster);
     let joined = known.filter(|cluster| !cluster.names(own, uuid)).cloned();
     let census = Census::new((own, NodeUuid(uuid.into_bytes())), places.own().to_owned());
-    let signs = Signs::new(shard.now(), is_new && !founds_alone(&config), pinned);
-    let (mut machine, effects) = Founding::start(config, stored)?;
-    machine.set_barred(signs.bar_founding(shard.now()));
+    let signs = Signs::new(shard.now(), is_new && !forms_alone(&config), pinned);
+    let (mut machine, effects) = Formation::start(config, stored)?;
+    machine.set_barred(signs.bar_formation(shard.now()));
     let request = machine.message(own, Body::Admit);
     let formed = |cluster, admitted| Formed::new(cluster, request.clone(), admitted);
     let (decided, decision) = rt::oneshot();
@@ -319,7 +319,7 @@ pub(crate) async fn form(
         hellos: Rc::default(),
         greeted: String::new(),
         until_look: 0,
-        replaced: ReplacedFounders::default(),
+        replaced: ReplacedInitialMembers::default(),
         inbox,
         decided: Some(decided),
         broker: None,
@@ -331,7 +331,7 @@ pub(crate) async fn form(
     };
     shard.spawn(driver.run(machine, effects, inputs)).detach();
     if let Some(cluster) = joined {
-        if has_metadata || founders == Founders::Listed {
+        if has_metadata || initial_members == InitialMembers::Listed {
             return Ok(formed(cluster, None));
         }
         contacts.add(addresses_of(&cluster));
@@ -342,7 +342,7 @@ pub(crate) async fn form(
         return Ok(formed(cluster, reminded));
     }
     match decision.await.expect("the driver runs for as long as the shard")? {
-        Decision::Found(cluster) => Ok(formed(cluster, None)),
+        Decision::Form(cluster) => Ok(formed(cluster, None)),
         Decision::Join { cluster, .. } => {
             tracing::info!(target: LOG_TARGET, "The cluster {} exists: node {own} joins it", cluster.nodes());
             contacts.add(addresses_of(&cluster));
@@ -354,16 +354,16 @@ pub(crate) async fn form(
     }
 }
 
-/// A new node that would found a cluster alone only joins if its cluster id is pinned, or a member greets it.
+/// A new node that would form a cluster alone only joins if its cluster id is pinned, or a member greets it.
 async fn prefer_joining(
     shard: &Shard,
     channel: (&Inbox, &mut Inputs),
     knowledge: &mut Knowledge,
 ) -> Result<(), FormationError> {
     let Knowledge { config, stored, wish, pinned, .. } = knowledge;
-    let would_found = founds_alone(config) && stored.is_none();
-    if would_found && (pinned.is_some() || listen(shard, channel, (config.node, *wish)).await?) {
-        config.founders = Founders::Others;
+    let would_form = forms_alone(config) && stored.is_none();
+    if would_form && (pinned.is_some() || listen(shard, channel, (config.node, *wish)).await?) {
+        config.initial_members = InitialMembers::Others;
     }
     Ok(())
 }
@@ -371,24 +371,24 @@ async fn prefer_joining(
 /// The other nodes in the list.
 fn listed_others(config: &Config) -> BTreeMap<NodeId, PeerOptions> {
     let others = config.peers.iter().filter(|peer| peer.node != config.node).cloned();
-    let options = |founding::Peer { node, address: Address { host, kafka_port, raft_port } }| {
+    let options = |formation::Peer { node, address: Address { host, kafka_port, raft_port } }| {
         (node, PeerOptions { node, host, kafka_port, raft_port })
     };
     others.map(options).collect()
 }
 
-fn founds_alone(config: &Config) -> bool {
-    let is_alone = match config.founders {
-        Founders::Listed => config.peers.len() == 1,
-        founders => founders == Founders::Expected(1),
+fn forms_alone(config: &Config) -> bool {
+    let is_alone = match config.initial_members {
+        InitialMembers::Listed => config.peers.len() == 1,
+        initial_members => initial_members == InitialMembers::Expected(1),
     };
     is_alone && !config.manual
 }
 
-/// Where the founding members were when the cluster was founded.
+/// Where the initial members were when the cluster was formed.
 fn addresses_of(cluster: &Cluster) -> impl Iterator<Item = String> + '_ {
     let address =
-        |member: &founding::Member| raft_address(&member.address.host, member.address.raft_port);
+        |member: &formation::Member| raft_address(&member.address.host, member.address.raft_port);
     cluster.members.iter().map(address)
 }
 
@@ -402,7 +402,7 @@ pub(crate) struct Driver {
     may_change_id: bool,
     /// Of nodes that are not listed.
     pub places: Places,
-    /// Empty unless the service records say who founds the cluster.
+    /// Empty unless the service records say who forms the cluster.
     census: Census,
     /// Each hello to a place holds a reference until it gets a response.
     hellos: Rc<()>,
@@ -410,7 +410,7 @@ pub(crate) struct Driver {
     greeted: String,
     /// Ticks until a member looks for others that have moved.
     until_look: u8,
-    replaced: ReplacedFounders,
+    replaced: ReplacedInitialMembers,
     inbox: Inbox,
     decided: Option<oneshot::Sender<Result<Decision, FormationError>>>,
     /// Once this node serves.
@@ -427,7 +427,7 @@ pub(crate) struct Driver {
 impl Driver {
     async fn run(
         mut self,
-        mut machine: Founding,
+        mut machine: Formation,
         mut effects: Effects,
         mut inputs: channel::Receiver<Input>,
     ) {
@@ -471,7 +471,7 @@ impl Driver {
         }
     }
 
-    fn tell_reason(&self, machine: &Founding) {
+    fn tell_reason(&self, machine: &Formation) {
         let (status, now) = (machine.status(), self.shard.now());
         let signs = self
             .signs
@@ -479,7 +479,7 @@ impl Driver {
             .filter(|_| !status.joins || self.signs.is_pinned())
             .unwrap_or_default();
         let is_listed = |node| self.listed.contains_key(&node);
-        let findings = findings::of_founding(&status, &self.places, is_listed, &signs, now);
+        let findings = findings::of_formation(&status, &self.places, is_listed, &signs, now);
         let text = format!("{status}{}", self.places.summary());
         self.reason.set_with(format!("{}{signs}", text.trim_end()), findings);
     }
@@ -517,7 +517,7 @@ impl Driver {
     }
 
     /// Has the metadata decide about a node that asks to be admitted.
-    fn admit(&self, message: Message, machine: &Founding, sender: Asker, shown: Shown) {
+    fn admit(&self, message: Message, machine: &Formation, sender: Asker, shown: Shown) {
         let wish = match message.body {
             Body::Apply { replaces, stands_by } => Wish { replaces, stands_by },
             _ => Wish { replaces: Replaces::Nobody, stands_by: false },
@@ -531,9 +531,14 @@ impl Driver {
         }
     }
 
-    fn take(&mut self, input: Input, machine: &mut Founding, asker: &mut Option<Asker>) -> Effects {
+    fn take(
+        &mut self,
+        input: Input,
+        machine: &mut Formation,
+        asker: &mut Option<Asker>,
+    ) -> Effects {
         self.look_for_signs(&input);
-        machine.set_barred(self.signs.bar_founding(self.shard.now()));
+        machine.set_barred(self.signs.bar_formation(self.shard.now()));
         if let Input::Response(message) | Input::Request(message, ..) = &input {
             self.note_address(message);
         }
@@ -599,19 +604,19 @@ impl Driver {
     }
 
     /// Tells the protocol what is known about the nodes, and what is not.
-    fn update(&self, machine: &mut Founding) {
+    fn update(&self, machine: &mut Formation) {
         let now = self.shard.now();
         let (mut gaps, (named, reasons)) = (self.places.gaps(now), self.census.view(now));
         gaps.unknown.extend(reasons);
         machine.set_gaps(gaps);
         machine.set_named(named);
-        machine.set_barred(self.signs.bar_founding(now));
+        machine.set_barred(self.signs.bar_formation(now));
     }
 
     /// The others look for this node where it has registered. If it has moved, the leader of the metadata must
     /// be told before it can send them; only with them can this node register itself. And a member that is
-    /// not heard may look for this node where its list has the founder with the same id.
-    fn tell_address(&mut self, machine: &Founding) {
+    /// not heard may look for this node where its list has the initial member with the same id.
+    fn tell_address(&mut self, machine: &Formation) {
         let Some(broker) = &self.broker else { return };
         let image = broker.controller().image();
         let request = machine.message(self.node, Body::Admit);
@@ -619,7 +624,9 @@ impl Driver {
         let registered = image.broker(self.node).and_then(|own| own.raft_endpoint());
         let has_moved = registered.is_some_and(|at| (&at.host, at.port) != (host, *raft_port));
         self.until_told = self.until_told.saturating_sub(1);
-        if self.until_told > 0 || !has_moved && admission::is_founder(broker, request.from.uuid) {
+        if self.until_told > 0
+            || !has_moved && admission::is_initial_member(broker, request.from.uuid)
+        {
             return;
         }
         self.until_told = TELL_TICKS;
@@ -631,7 +638,7 @@ impl Driver {
 
     /// Members say no hello any more. One that is not reached may have moved, or have lost its data directory and with it
     /// the addresses of the others.
-    fn look_for_members(&mut self, machine: &Founding) {
+    fn look_for_members(&mut self, machine: &Formation) {
         let Some(broker) = &self.broker else { return };
         let image = broker.image();
         self.replaced.forget_leaving(&image);
@@ -682,12 +689,12 @@ impl Driver {
     }
 
     /// Who belongs to the cluster is a matter of its metadata once there are some.
-    fn note_members(&self, machine: &mut Founding) {
+    fn note_members(&self, machine: &mut Formation) {
         let Some(image) = self.broker.as_ref().map(Broker::image) else { return };
         if self.broker.as_ref().is_some_and(Broker::replaces_nodes) {
             machine.welcome_successors();
         }
-        if image.is_founded() {
+        if image.is_formed() {
             machine.set_members(image.members().map(|it| (it.node, it.uuid)).collect());
         }
     }
@@ -784,7 +791,7 @@ fn has_same_id(error: &AskError) -> bool {
 }
 
 /// The network's part of the same node, on any shard.
-pub(crate) fn founding_handler(inbox: Option<&Inbox>) -> Rc<dyn replication::Founding> {
+pub(crate) fn formation_handler(inbox: Option<&Inbox>) -> Rc<dyn replication::Formation> {
     match inbox {
         Some(inbox) => Rc::new(inbox.clone()),
         None => Rc::new(Nobody),

@@ -22,7 +22,7 @@ pub enum FormationError {
     )]
     Corrupt(String),
     #[error(transparent)]
-    Start(#[from] founding::StartError),
+    Start(#[from] formation::StartError),
     #[error("the gossip address {0} (UDP) cannot be bound: {1}; choose another gossip.bind")]
     GossipPort(SocketAddr, io::Error),
     #[error("retry_join: {0}")]

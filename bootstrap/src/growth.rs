@@ -1,12 +1,12 @@
 //! How a broker that has stood alone becomes the first member of a cluster, with all its data. On shard 0.
 //!
-//! It takes itself for the only founding member, and keeps its cluster id and its replica of `__meta`. The others
-//! join it. They must not found a cluster of their own first, so nodes with a list look whether a listed one serves
+//! It takes itself for the only initial member, and keeps its cluster id and its replica of `__meta`. The others
+//! join it. They must not form a cluster of their own first, so nodes with a list look whether a listed one serves
 //! clients without a Raft port.
 
 use std::time::Duration;
 
-use founding::{Config, Stored};
+use formation::{Config, Stored};
 use replication::{AskError, ConnectError, Network, Refusal};
 use rt::{Dir, Shard, ShardId};
 use shards::config::{Bootstrap, ClusterOptions, PeerOptions};
@@ -23,8 +23,8 @@ const ASK_LIMIT: Duration = Duration::from_millis(700);
 
 /// Whether these settings make a node the first of a cluster. With others it would have to give its data up.
 pub(crate) fn is_wanted(cluster: &ClusterOptions) -> bool {
-    let is_founder = cluster.join.is_empty() && cluster.bootstrap == Bootstrap::No;
-    cluster.discovery.is_none() && (cluster.bootstrap == Bootstrap::Alone || is_founder)
+    let is_initial_member = cluster.join.is_empty() && cluster.bootstrap == Bootstrap::No;
+    cluster.discovery.is_none() && (cluster.bootstrap == Bootstrap::Alone || is_initial_member)
 }
 
 /// Refuses the directory of a member that has only lost the file `founding`.
@@ -93,7 +93,7 @@ pub(crate) async fn begin(
                       disk, or move this data directory aside and start it with an empty data directory";
         return Err(FormationError::NotGrown(reason.to_owned()).into());
     }
-    // Releases below this level would take the founding member's replica for another one.
+    // Releases below this level would take the initial member's replica for another one.
     (identity.format_level, identity.metadata_replica) = (FORMAT_LEVEL, Some(META_OWNER.replica));
     identity.store(data).await?;
     data.replace(formation_driver::FILE, &Stored::grown(config).encode()).await?;

@@ -42,7 +42,7 @@ pub struct Identity {
     pub cluster_id: Uuid,
     /// The metadata group is durable. If the log does not contain it later, the log is corrupt.
     pub founded: bool,
-    /// The replica of `__meta` with which the cluster has admitted this node; none for a founding member.
+    /// The replica of `__meta` with which the cluster has admitted this node; none for an initial member.
     pub metadata_replica: Option<ReplicaId>,
     /// The cluster has reached this format level, or a higher one.
     pub format_level: u16,
@@ -284,7 +284,7 @@ mod tests {
     }
 
     /// A new cluster beside old logs: clients would be told another cluster id, and the metadata
-    /// group would be founded twice.
+    /// group would be formed twice.
     #[test]
     fn logs_without_an_identity_are_nobodys() {
         rt::sim::run(8, |shard| async move {

@@ -1,11 +1,11 @@
 //! Starts a node: from a data directory, new or existing, to a broker that accepts clients.
 //!
 //! Runs on every shard. Shard 0 reads or creates the node's identity and the layout of its logs,
-//! and sends them to the others. Then each shard starts its part of the broker, shard 0 founds the
+//! and sends them to the others. Then each shard starts its part of the broker, shard 0 forms the
 //! cluster if this node belongs to none, and the port opens as soon as this node leads all of its
 //! partitions.
 //!
-//! A node with existing state never founds a cluster again.
+//! A node with existing state never forms a cluster again.
 
 mod admission;
 mod alone;
@@ -27,7 +27,7 @@ mod membership;
 mod orders;
 mod places;
 mod removal;
-mod replaced_founders;
+mod replaced_initial_members;
 mod retention;
 mod signs;
 mod validation;
@@ -41,7 +41,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use founding::{Cluster, Peer};
+use formation::{Cluster, Peer};
 use rt::{Dir, Shard, ShardChannels, ShardId};
 use shards::api::audit::Origin;
 use shards::config::{FlushMode, Options};
@@ -150,7 +150,7 @@ pub struct Ready {
     pub flush: Flush,
     /// The result of the probe of the disk, as text.
     pub flush_cost: String,
-    pub newly_founded: bool,
+    pub newly_formed: bool,
     /// The value for the setting `cluster_id`, if this node is in a cluster and lacks the setting.
     pub id_to_pin: Option<String>,
 }
@@ -183,7 +183,7 @@ struct Prepared {
     /// Why a replica that the logs lack may have existed all the same.
     lost: Option<Corruption>,
     flush: Flush,
-    /// The cluster that this node is a member of, as it was founded.
+    /// The cluster that this node is a member of, as it was formed.
     cluster: Option<Cluster>,
     /// The members of which it was told when it joined.
     told: Vec<Peer>,
@@ -254,7 +254,7 @@ async fn start_in_steps(
         guard
     });
     if shard.id() == ShardId(0) {
-        let newly_founded = Box::pin(enter_cluster(&broker, &prepared, guard, &reason)).await?;
+        let newly_formed = Box::pin(enter_cluster(&broker, &prepared, guard, &reason)).await?;
         if prepared.lost.is_some() {
             offline::settle(&data).await?;
         }
@@ -276,7 +276,7 @@ async fn start_in_steps(
             schema_registry_port,
             flush: prepared.flush,
             flush_cost,
-            newly_founded,
+            newly_formed,
             id_to_pin: unpinned.map(|membership| membership.cluster.to_string()),
         });
     }
@@ -378,7 +378,7 @@ async fn migrate(
     let (node, uuid) = (NodeId(identity.node_id), identity.node_uuid);
     let node = migration::Node {
         member: Member { node, uuid, replica: META_OWNER.replica },
-        is_founded: identity.founded,
+        is_formed: identity.founded,
         wal: options.wal_options(layout.shards, flush),
     };
     Ok(migration::run(shard, data, layout, node).await?)
@@ -405,7 +405,7 @@ async fn start_shard(
         wal,
         recovered: recovered.replicas,
         lost: recovered.report.lost.or(prepared.lost),
-        founded: prepared.identity.founded,
+        is_formed: prepared.identity.founded,
         membership,
     };
     let (backup, links) = (Rc::new(shards::backup::Backup), Rc::new(links::Links::default()));
@@ -458,8 +458,8 @@ async fn enter_cluster(
     reason: &Reason,
 ) -> Result<bool, StartError> {
     let entering = async {
-        let newly_founded =
-            Box::pin(found(broker, broker.directories().first(), prepared, reason)).await?;
+        let newly_formed =
+            Box::pin(form_cluster(broker, broker.directories().first(), prepared, reason)).await?;
         demands::check(broker).await?;
         register(broker, &prepared.identity).await?;
         // The metadata is now at least as new as the registration.
@@ -473,7 +473,7 @@ async fn enter_cluster(
         if let Some(guard) = &guard {
             guard.record_address().await;
         }
-        Ok(newly_founded)
+        Ok(newly_formed)
     };
     let rejected = async {
         match guard.as_ref().zip(broker.nodes().network()) {
@@ -489,7 +489,7 @@ async fn enter_cluster(
 }
 
 /// Writes the first command of a new cluster; true if this node did.
-async fn found(
+async fn form_cluster(
     broker: &Broker,
     data: &Dir,
     prepared: &Prepared,
@@ -501,15 +501,15 @@ async fn found(
         rt::Either::Left(ready) => ready.map_err(lifecycle::StartError::from)?,
         rt::Either::Right(never) => match never {},
     }
-    let newly = !controller.image().is_founded();
-    let members = membership::founders(prepared);
+    let newly = !controller.image().is_formed();
+    let members = membership::initial_members(prepared);
     let nodes: Vec<i32> = members.iter().map(|member| member.node.0).collect();
     if newly {
         let cluster_id = identity.cluster_id;
-        let command = Command::Found { cluster_id, feature_level: FEATURE_LEVEL, members };
+        let command = Command::FormCluster { cluster_id, feature_level: FEATURE_LEVEL, members };
         submit(broker, command).await?;
     }
-    // Scripts wait for this line on each founder, whichever of them wrote the command.
+    // Scripts wait for this line on each initial member, whichever of them wrote the command.
     if !identity.founded && nodes.contains(&identity.node_id) {
         tracing::info!("Bootstrapped __meta partition with cluster {nodes:?}");
     }

@@ -1,15 +1,17 @@
-//! From the options of a cluster to this node's place in it. Shard 0 founds the cluster, or finds the one
+//! From the options of a cluster to this node's place in it. Shard 0 forms the cluster, or finds the one
 //! that exists; every shard opens the Raft port.
 
 use std::net::SocketAddr;
 
-use founding::{Address, Cluster, ConfigError, Founders, Message, Peer, PeerSet, Replaces, Stored};
+use formation::{
+    Address, Cluster, ConfigError, InitialMembers, Message, Peer, PeerSet, Replaces, Stored,
+};
 use replication::{ClusterId, Network, NodeUuid};
 use rt::{Dir, Shard};
 use shards::config::{Bootstrap, ClusterOptions, Options, PeerOptions, ReplicationOptions};
 use shards::connections::waiting::Reason;
 use shards::metadata::{Endpoint, Member, NodeId, META_OWNER, RAFT_ENDPOINT};
-use shards::nodes::{founding_replica, raft_address, Membership};
+use shards::nodes::{initial_replica, raft_address, Membership};
 use uuid::Uuid;
 
 use crate::admission::{Qualities, Wish};
@@ -24,14 +26,14 @@ use crate::{aside, duplicates, growth, removal, validation, Prepared, StartError
 /// What shard 0 has before it serves.
 pub(crate) struct Joined {
     pub network: Network,
-    /// Of the driver of the founding protocol.
+    /// Of the driver of the formation protocol.
     pub inbox: Inbox,
     /// See [`formation_driver::Formed::request`].
     pub request: Message,
     pub guard: CopyGuard,
 }
 
-/// Finds the cluster that this node is to belong to, or founds it with the others; none if it stands
+/// Finds the cluster that this node is to belong to, or forms it with the others; none if it stands
 /// alone.
 pub(crate) async fn join(
     shard: &Shard,
@@ -62,7 +64,7 @@ pub(crate) async fn join(
     let (channel, member) = ((inbox.clone(), inputs), (stored, network));
     let finding = find(shard, data, options, &mut prepared.identity, member, reason, channel);
     let finding = Box::pin(finding);
-    let (formed, network) = match cluster.founding_limit {
+    let (formed, network) = match cluster.formation_limit {
         None => finding.await?,
         Some(limit) => {
             let found = shard.timeout(limit, finding).await;
@@ -106,13 +108,13 @@ async fn find(
     };
     let places = places(&own, cluster, finder.as_ref());
     let wish = wish(data, options, known.is_some()).await?;
-    let founders = founders_of(cluster, finder.as_ref());
-    let stands_by = wish.stands_by && founders != Founders::Listed;
-    let config = founding::Config {
+    let initial_members = initial_members_of(cluster, finder.as_ref());
+    let stands_by = wish.stands_by && initial_members != InitialMembers::Listed;
+    let config = formation::Config {
         cluster_name: cluster.name.clone(),
         node,
         uuid: identity.node_uuid,
-        founders: if stands_by { Founders::Others } else { founders },
+        initial_members: if stands_by { InitialMembers::Others } else { initial_members },
         manual: cluster.bootstrap == Bootstrap::Manual,
         peers: cluster.peers.iter().map(listed).collect(),
         gaps: places.gaps(shard.now()),
@@ -185,13 +187,13 @@ async fn wish(data: &Dir, options: &Options, is_member: bool) -> std::io::Result
     Ok(Wish { replaces, stands_by })
 }
 
-fn founders_of(cluster: &ClusterOptions, finder: Option<&Finder>) -> Founders {
+fn initial_members_of(cluster: &ClusterOptions, finder: Option<&Finder>) -> InitialMembers {
     match finder {
-        Some(finder) => finder.founders(),
-        None if cluster.join.is_empty() => Founders::Listed,
-        // Only this node founds, when it has asked the others.
-        None if cluster.bootstrap == Bootstrap::Alone => Founders::Expected(1),
-        None => Founders::Others,
+        Some(finder) => finder.initial_members(),
+        None if cluster.join.is_empty() => InitialMembers::Listed,
+        // Only this node forms the cluster, when it has asked the others.
+        None if cluster.bootstrap == Bootstrap::Alone => InitialMembers::Expected(1),
+        None => InitialMembers::Others,
     }
 }
 
@@ -200,8 +202,9 @@ fn places(own: &Own<'_>, cluster: &ClusterOptions, finder: Option<&Finder>) -> P
     let mut places = Places::new(own.address());
     if !cluster.join.is_empty() {
         let addresses = cluster.join.iter().cloned().collect();
-        // Nodes that found a cluster together must know where each of them is.
-        let is_shared = !matches!(founders_of(cluster, finder), Founders::Expected(2..));
+        // Nodes that form a cluster together must know where each of them is.
+        let is_shared =
+            !matches!(initial_members_of(cluster, finder), InitialMembers::Expected(2..));
         places.search(
             JOIN,
             Search { addresses, is_shared, is_configured: true, ..Search::default() },
@@ -214,31 +217,32 @@ fn places(own: &Own<'_>, cluster: &ClusterOptions, finder: Option<&Finder>) -> P
 }
 
 /// New nodes with an edited list can be a majority of it while the old ones cannot be reached. Nobody could
-/// tell them from nodes that found a cluster for the first time.
-fn warn_of_newcomers(cluster: &Cluster, config: &founding::Config) {
-    let (listed, founders) = (config.list(), cluster.nodes());
-    let newcomers: PeerSet = listed.iter().filter(|node| !founders.contains(*node)).collect();
+/// tell them from nodes that form a cluster for the first time.
+fn warn_of_newcomers(cluster: &Cluster, config: &formation::Config) {
+    let (listed, initial_members) = (config.list(), cluster.nodes());
+    let newcomers: PeerSet =
+        listed.iter().filter(|node| !initial_members.contains(*node)).collect();
     // A node that has joined without a list has one with only itself.
-    let has_list = config.founders == Founders::Listed && listed.len() > 1;
+    let has_list = config.initial_members == InitialMembers::Listed && listed.len() > 1;
     if has_list && cluster.epoch != Cluster::GROWN_EPOCH && newcomers.len() >= listed.majority() {
         tracing::warn!(
-            "[[peers]] lists more new nodes, {newcomers}, than founding members of this cluster, {founders}: \
+            "[[peers]] lists more new nodes, {newcomers}, than founding members of this cluster, {initial_members}: \
              set `join` on the new nodes, or they found a second cluster when they cannot reach this one"
         );
     }
 }
 
-/// The founding members of the cluster, or this node if it stands alone.
-pub(crate) fn founders(prepared: &Prepared) -> Vec<Member> {
+/// The initial members of the cluster, or this node if it stands alone.
+pub(crate) fn initial_members(prepared: &Prepared) -> Vec<Member> {
     let has_grown = prepared.cluster.as_ref().is_some_and(|it| it.epoch == Cluster::GROWN_EPOCH);
-    let founder = |member: &founding::Member| Member {
+    let initial_member = |member: &formation::Member| Member {
         node: member.node,
         uuid: member.uuid,
-        replica: if has_grown { META_OWNER.replica } else { founding_replica(member.node) },
+        replica: if has_grown { META_OWNER.replica } else { initial_replica(member.node) },
     };
     let own = &prepared.identity;
     match &prepared.cluster {
-        Some(cluster) => cluster.members.iter().map(founder).collect(),
+        Some(cluster) => cluster.members.iter().map(initial_member).collect(),
         None => vec![Member {
             node: NodeId(own.node_id),
             uuid: own.node_uuid,
@@ -247,7 +251,7 @@ pub(crate) fn founders(prepared: &Prepared) -> Vec<Member> {
     }
 }
 
-/// A node as the founding knows it.
+/// A node as the formation knows it.
 fn listed(peer: &PeerOptions) -> Peer {
     let PeerOptions { node, host, kafka_port, raft_port } = peer.clone();
     Peer { node, address: Address { host, kafka_port, raft_port } }
@@ -255,7 +259,7 @@ fn listed(peer: &PeerOptions) -> Peer {
 
 /// Refuses a list of peers that contains an id or a port twice, or does not contain this node.
 pub fn check_peers(node: NodeId, peers: &[PeerOptions]) -> Result<(), ConfigError> {
-    founding::check_peers(node, &peers.iter().map(listed).collect::<Vec<_>>())
+    formation::check_peers(node, &peers.iter().map(listed).collect::<Vec<_>>())
 }
 
 /// Opens the Raft port on this shard.
@@ -282,7 +286,7 @@ fn open_network(
     config.limits.beat_every = heartbeat_interval / 2;
     // Others may hear it a little longer than this node.
     config.limits.silent_after = election_timeout * 6 / 5;
-    let opened = Network::start(shard, config, formation_driver::founding_handler(inbox));
+    let opened = Network::start(shard, config, formation_driver::formation_handler(inbox));
     let network = opened.map_err(|error| FormationError::RaftPort(port, error))?;
     network.demand_level(identity.format_level);
     options.cluster_id.into_iter().for_each(|id| network.expect_cluster(id));
@@ -334,14 +338,14 @@ pub(crate) fn of_shard(
     let told = members.chain(prepared.told.iter().map(|peer| told(peer.node, &peer.address)));
     let told = told.collect();
     let identity = &prepared.identity;
-    let founding_replica = founding_replica(NodeId(identity.node_id));
+    let initial_replica = initial_replica(NodeId(identity.node_id));
     Ok(Some(Membership {
         network,
         cluster: ClusterId(cluster.id.into_bytes()),
         peers: listed.peers.iter().map(peer).collect(),
         told,
-        founders: founders(prepared),
-        replica: identity.metadata_replica.unwrap_or(founding_replica),
+        initial_members: initial_members(prepared),
+        replica: identity.metadata_replica.unwrap_or(initial_replica),
         orders: None,
     }))
 }

@@ -1,10 +1,10 @@
-//! What an operator orders about the founding (`POST /cluster/init`, `POST /cluster/join`), on its way to the
-//! founding's driver and in it. On shard 0.
+//! What an operator orders about the formation (`POST /cluster/init`, `POST /cluster/join`), on its way to the
+//! formation driver and in it. On shard 0.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use founding::{Body, Effects, Founding, Message, Phase};
+use formation::{Body, Effects, Formation, Message, Phase};
 use replication::{LocalFuture, Network};
 use rt::local::oneshot;
 use shards::connections::orders::Order;
@@ -38,7 +38,7 @@ impl Driver {
     pub(crate) fn obey(
         &mut self,
         order: Order,
-        machine: &mut Founding,
+        machine: &mut Formation,
         sender: oneshot::Sender<Outcome>,
     ) -> Effects {
         let mut effects = Effects::default();
@@ -74,7 +74,7 @@ impl Driver {
 }
 
 /// Why a node does not wait for an order.
-fn why_not(machine: &Founding) -> String {
+fn why_not(machine: &Formation) -> String {
     let status = machine.status();
     match status.phase {
         Phase::Member(_) | Phase::Joining(_) => {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use founding::{Gaps, Sender};
+use formation::{Gaps, Sender};
 use replication::{NodeUuid, Peer};
 use rt::Instant;
 use shards::nodes::raft_address;
@@ -19,7 +19,7 @@ use crate::faults::Faults;
 /// Nobody is at an address if nothing has come from there for so long. Shorter than the time after which the
 /// protocol forgets a node, or two halves of a partitioned network could take themselves for the whole.
 pub(crate) const SILENCE: Duration = Duration::from_millis(1100);
-const _: () = assert!(SILENCE.as_millis() < founding::MEMORY_MS);
+const _: () = assert!(SILENCE.as_millis() < formation::MEMORY_MS);
 
 /// The addresses that a node is told to join.
 pub(crate) const JOIN: &str = "`join`";
@@ -116,7 +116,7 @@ impl Places {
         &self.own
     }
 
-    /// Adds a method. As long as it has found nothing, this node founds no cluster.
+    /// Adds a method. As long as it has found nothing, this node forms no cluster.
     pub(crate) fn search(&mut self, method: &'static str, search: Search) {
         self.contacts.replace(method, search.addresses.clone());
         self.searches.insert(method, search);

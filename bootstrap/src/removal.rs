@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use founding::{Body, Message};
+use formation::{Body, Message};
 use rt::{Dir, Shard};
 use shards::config::Options;
 use shards::metadata::{HEALING_LEVEL, META_GROUP};

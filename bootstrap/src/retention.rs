@@ -24,7 +24,7 @@ const FILE: &str = "retention";
 pub(crate) const REQUEST: &str = "the cluster asks for this node's defaults for retention";
 /// A refusal begins with this text, which a new node compares too.
 pub(crate) const REFUSAL: &str = "it would delete what the cluster keeps";
-/// No message of the founding begins with this.
+/// No message of the formation begins with this.
 const MARK: &[u8] = b"\xffretention\xff";
 
 /// Returns what an earlier start has kept, and adds the present settings for the next one.

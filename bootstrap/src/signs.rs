@@ -1,6 +1,6 @@
-//! Signs of a cluster that the founding protocol does not see. They keep an empty node from founding another one.
+//! Signs of a cluster that the formation protocol does not see. They keep an empty node from forming another one.
 //!
-//! A node that has lost its data directory looks like a new one, and so do all founding members if they lose theirs
+//! A node that has lost its data directory looks like a new one, and so do all initial members if they lose theirs
 //! together. But the other members of their cluster still call them, and refuse their requests. Pure.
 
 use std::collections::BTreeSet;
@@ -57,7 +57,7 @@ impl Signs {
         (self.until, self.latest) = (now + MEMORY, Some(sign));
     }
 
-    pub(crate) fn bar_founding(&self, now: Instant) -> bool {
+    pub(crate) fn bar_formation(&self, now: Instant) -> bool {
         now < self.until || !self.alone.is_empty() || self.is_pinned()
     }
 
@@ -80,7 +80,7 @@ impl Signs {
                  {node} with the same [[peers]], and this one joins it"
             ));
         }
-        let latest = self.latest.as_ref().filter(|_| self.bar_founding(now));
+        let latest = self.latest.as_ref().filter(|_| self.bar_formation(now));
         latest.map(|sign| {
             format!(
                 "\n  {sign}, so this node founds no other one: start it with `join`, or stop that cluster if it is given up"

@@ -5,7 +5,7 @@
 
 use std::io::ErrorKind;
 
-use founding::{Cluster, Stored};
+use formation::{Cluster, Stored};
 use replication::ClusterId;
 use rt::{Dir, Shard};
 use shards::config::Options;
@@ -123,8 +123,8 @@ pub(crate) fn check_membership(
     identity: Option<&Identity>,
     known: Option<&Cluster>,
 ) -> Result<(), FormationError> {
-    let founded = identity.filter(|it| it.founded).map(|it| it.cluster_id);
-    let found = known.map(|it| it.id).or(founded).map(|id| ClusterId(id.into_bytes()));
+    let formed_id = identity.filter(|it| it.founded).map(|it| it.cluster_id);
+    let found = known.map(|it| it.id).or(formed_id).map(|id| ClusterId(id.into_bytes()));
     match (found, options.cluster_id) {
         (Some(found), Some(configured)) if found != configured => {
             return Err(FormationError::OtherCluster { found, configured })
@@ -137,7 +137,7 @@ pub(crate) fn check_membership(
     let Some(cluster) = &options.cluster else {
         return known.map_or(Ok(()), |it| Err(FormationError::Member(it.nodes().to_string())));
     };
-    if founded.is_some() && known.is_none() && !growth::is_wanted(cluster) {
+    if formed_id.is_some() && known.is_none() && !growth::is_wanted(cluster) {
         return Err(FormationError::Alone);
     }
     let checked = check_peers(options.settings.node(), &cluster.peers);

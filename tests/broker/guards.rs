@@ -63,10 +63,11 @@ fn create_user(broker: &Broker) -> i16 {
 #[test]
 fn a_restricted_cluster_with_an_open_raft_port_trusts_no_stranger() {
     let (first_port, second_port) = (reserve_pair(), reserve_pair());
-    let founder = |more: &[&str]| member("1", first_port, &[&["--bootstrap"], &RESTRICTED, more]);
+    let initial_member =
+        |more: &[&str]| member("1", first_port, &[&["--bootstrap"], &RESTRICTED, more]);
     let seed = raft_address(first_port);
     let joiner = |more: &[&str]| member("2", second_port, &[&["--join", &seed], more]);
-    let mut first = Broker::start_with(&words(&founder(&[])));
+    let mut first = Broker::start_with(&words(&initial_member(&[])));
     first.wait_for_line("so this node admits no new one");
     let mut second = Broker::begin_in(&std::env::temp_dir(), &words(&joiner(&[])));
     second.wait_for_line("the cluster does not admit this node");
@@ -74,7 +75,7 @@ fn a_restricted_cluster_with_an_open_raft_port_trusts_no_stranger() {
     assert_eq!(value(&scrape(&first), "cluster_size", &[]), Some(1.0));
 
     first.terminate();
-    first.restart_with(&words(&founder(&[TRUSTED])));
+    first.restart_with(&words(&initial_member(&[TRUSTED])));
     second.wait_until_ready();
     assert_eq!(create_user(&second), 0);
     // The second node votes only together with a third one.
@@ -83,7 +84,7 @@ fn a_restricted_cluster_with_an_open_raft_port_trusts_no_stranger() {
 
     // The member stays. It asks its own clients for nothing, so it may not speak for them.
     first.terminate();
-    first.restart_with(&words(&founder(&[])));
+    first.restart_with(&words(&initial_member(&[])));
     let leads = |broker: &Broker| value(&scrape(broker), "raft_leader", &["__meta"]) == Some(1.0);
     eventually("node 1 leads the metadata", || {
         request(second.port(), "POST", "/admin/transfer-leader?topic=__meta&to=1");
@@ -100,7 +101,7 @@ fn a_restricted_cluster_with_an_open_raft_port_trusts_no_stranger() {
 }
 
 #[test]
-fn a_listed_node_is_admitted_after_the_founding() {
+fn a_listed_node_is_admitted_after_the_formation() {
     let ports = [reserve_pair(), reserve_pair(), reserve_pair()];
     let peers: Vec<_> =
         (1..).zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
@@ -109,8 +110,8 @@ fn a_listed_node_is_admitted_after_the_founding() {
             member(&id.to_string(), ports[id - 1], &[&["--peers", &peers.join(",")], &RESTRICTED]);
         Broker::begin_in(&std::env::temp_dir(), &words(&flags))
     };
-    let mut founders = [begin(1), begin(2)];
-    founders.iter_mut().for_each(Broker::wait_until_ready);
+    let mut initial_members = [begin(1), begin(2)];
+    initial_members.iter_mut().for_each(Broker::wait_until_ready);
     begin(3).wait_until_ready();
 }
 

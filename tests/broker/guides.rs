@@ -87,7 +87,7 @@ fn other_command_lines_start_no_broker() {
 }
 
 #[test]
-fn nodes_without_ids_found_and_join_through_the_gossip_port() {
+fn nodes_without_ids_form_and_join_through_the_gossip_port() {
     let hosts = Hosts::new();
     let mut nodes = [
         hosts.start(1, "--bootstrap-expect 3 --join node2:7946,node3:7946"),
@@ -185,7 +185,7 @@ fn dns_server(hosts: [String; 3]) -> String {
 }
 
 #[test]
-fn service_records_alone_found_a_cluster() {
+fn service_records_alone_form_a_cluster() {
     let hosts = Hosts::new();
     let server = dns_server([1, 2, 3].map(|number| hosts.host(number)));
     let line = format!("standalone --discovery-srv chronik.local --dns-server {server}");

@@ -257,7 +257,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     vec![
         (
             "found",
-            Command::Found {
+            Command::FormCluster {
                 cluster_id: Uuid::from_u128(0x1234),
                 feature_level: 1,
                 members: vec![Member {

@@ -37,19 +37,20 @@ impl Config {
         };
         let expected = self.bootstrap_expect.unwrap_or((bootstrap == Bootstrap::Alone).into());
         let is_late_pod = self.is_pod && self.node_id > expected.into();
-        let founds = match self.bootstrap_expect {
+        let forms_cluster = match self.bootstrap_expect {
             Some(_) => !is_late_pod,
             None => expected > 0 || self.discovery_srv.is_some(),
         };
-        let discovery = self.method().map(|method| DiscoveryOptions { method, expected, founds });
-        let founding_limit = self.bootstrap_timeout_ms.map(Duration::from_millis);
+        let discovery =
+            self.method().map(|method| DiscoveryOptions { method, expected, forms_cluster });
+        let formation_limit = self.bootstrap_timeout_ms.map(Duration::from_millis);
         is_member.then_some(ClusterOptions {
             name,
             peers,
             join,
             bootstrap,
             discovery,
-            founding_limit,
+            formation_limit,
         })
     }
 
@@ -57,7 +58,7 @@ impl Config {
         self.gossip_bind.is_some() || !self.gossip_join.is_empty()
     }
 
-    /// Whether the service records say how many nodes found the cluster.
+    /// Whether the service records say how many nodes form the cluster.
     pub(crate) fn counts_records(&self) -> bool {
         self.discovery_srv.is_some()
             && self.bootstrap_expect.is_none()
@@ -117,8 +118,8 @@ impl Config {
             let gossip = GossipOptions { bind, join, key: self.gossip_key.clone() };
             return Some(Method::AddressesOrGossip { addresses, gossip });
         }
-        let founds_at_join = !self.join.is_empty() && self.bootstrap_expect.is_some();
-        (founds_at_join || !addresses.is_empty()).then_some(Method::Addresses(addresses))
+        let forms_at_join = !self.join.is_empty() && self.bootstrap_expect.is_some();
+        (forms_at_join || !addresses.is_empty()).then_some(Method::Addresses(addresses))
     }
 
     /// What `retry_join` names. With `true` it asks for what `join` does anyway.
@@ -126,10 +127,10 @@ impl Config {
         self.retry_join.as_deref().filter(|text| *text != "true")
     }
 
-    /// Whether this node founds a cluster alone, or joins one, without a list of peers.
+    /// Whether this node forms a cluster alone, or joins one, without a list of peers.
     fn is_unlisted(&self) -> bool {
-        let founds = self.bootstrap != Bootstrap::No;
-        let is_led = founds || !self.join.is_empty() || self.method().is_some();
+        let forms_cluster = self.bootstrap != Bootstrap::No;
+        let is_led = forms_cluster || !self.join.is_empty() || self.method().is_some();
         self.peers.is_empty() && is_led
     }
 
@@ -235,14 +236,14 @@ pub(crate) const SEARCHES: [&str; 6] =
 
 /// There is one way to the other nodes, and it may need to know how many there are.
 fn contradictory_ways(config: &Config) -> Vec<String> {
-    let (has_gossip, founds_alone) = (config.has_gossip(), config.bootstrap == Bootstrap::Alone);
+    let (has_gossip, forms_alone) = (config.has_gossip(), config.bootstrap == Bootstrap::Alone);
     let ways = [
         ("[[peers]]", !config.peers.is_empty()),
-        ("`bootstrap`", founds_alone),
+        ("`bootstrap`", forms_alone),
         // It may be added to these, or name gossip ports.
         (
             "`join`",
-            !config.join.is_empty() && !has_gossip && config.peers.is_empty() && !founds_alone,
+            !config.join.is_empty() && !has_gossip && config.peers.is_empty() && !forms_alone,
         ),
         ("`discovery_srv`", config.discovery_srv.is_some()),
         ("gossip", has_gossip),
@@ -264,7 +265,7 @@ fn contradictory_ways(config: &Config) -> Vec<String> {
                 .to_owned(),
         );
     }
-    let joins = !config.join.is_empty() && config.peers.is_empty() && !founds_alone;
+    let joins = !config.join.is_empty() && config.peers.is_empty() && !forms_alone;
     // A node that is told to join needs no number.
     let needs_number = has_gossip && !joins;
     let takes_number =
@@ -434,7 +435,7 @@ fn ports_of_this_node(config: &Config) -> Option<String> {
     })
 }
 
-/// For nodes that take the number of founding members from the service records.
+/// For nodes that take the number of initial members from the service records.
 pub(crate) const EXPECT_ADVICE: &str =
     "set --bootstrap-expect to the number of founding nodes, which is safer and faster";
 
@@ -542,10 +543,11 @@ mod tests {
         let own = resolved.config.own_peer().unwrap();
         assert_eq!((own.host.as_str(), own.kafka_port, own.raft_port), ("node2", 9092, 9093));
         assert_eq!(resolved.config.kafka["default.replication.factor"], "3");
-        let founder = with(&[("bootstrap", "true"), ("kafka_port", "19092")]).unwrap().config;
-        let own = founder.own_peer().unwrap();
+        let initial_member =
+            with(&[("bootstrap", "true"), ("kafka_port", "19092")]).unwrap().config;
+        let own = initial_member.own_peer().unwrap();
         assert_eq!((own.node.0, own.kafka_port, own.raft_port), (1, 19092, 19093));
-        assert!(founder.cluster().unwrap().join.is_empty());
+        assert!(initial_member.cluster().unwrap().join.is_empty());
         let careful = with(&[("bootstrap", "true"), ("join", "node3")]).unwrap().config;
         let cluster = careful.cluster().unwrap();
         assert_eq!((cluster.bootstrap, careful.node_id), (Bootstrap::Alone, 1));
@@ -553,11 +555,11 @@ mod tests {
         assert_eq!(manual.cluster().unwrap().peers.len(), 3);
     }
 
-    /// Pods that are added later have higher numbers, and found nothing, however few others there are.
+    /// Pods that are added later have higher numbers, and form no cluster, however few others there are.
     #[test]
-    fn the_name_of_a_pod_gives_its_node_id_and_whether_it_founds() {
+    fn the_name_of_a_pod_gives_its_node_id_and_whether_it_forms_the_cluster() {
         let domain = "chronik.kafka.svc.cluster.local";
-        for (pod, node, founds) in
+        for (pod, node, forms_cluster) in
             [("chronik-0", 1, true), ("chronik-2", 3, true), ("a-b-3", 4, false)]
         {
             let flags = [("discovery_srv", domain), ("bootstrap_expect", "3")];
@@ -565,22 +567,22 @@ mod tests {
             assert_eq!(config.node_id, node);
             assert_eq!(config.own_peer().unwrap().host, format!("{pod}.{domain}"));
             let discovery = config.cluster().unwrap().discovery.unwrap();
-            assert_eq!((discovery.founds, discovery.expected), (founds, 3));
+            assert_eq!((discovery.forms_cluster, discovery.expected), (forms_cluster, 3));
         }
         let chosen = [("discovery_srv", domain), ("bootstrap_expect", "3"), ("node_id", "40")];
         let config = on("chronik-7", &chosen).unwrap().config;
-        assert!(config.cluster().unwrap().discovery.unwrap().founds);
+        assert!(config.cluster().unwrap().discovery.unwrap().forms_cluster);
         let elsewhere = on("rack-2", &[("discovery_srv", "a.b"), ("bootstrap_expect", "3")]);
         let elsewhere = elsewhere.unwrap().config;
         assert!(elsewhere.lacks_node_id && !elsewhere.is_pod);
     }
 
     #[test]
-    fn the_records_give_the_number_of_founders_if_nobody_else_does() {
+    fn the_records_give_the_number_of_initial_members_if_nobody_else_does() {
         for host in ["node2", "chronik-4"] {
             let resolved = on(host, &[("discovery_srv", "chronik.kafka.svc")]).unwrap();
             let discovery = resolved.config.cluster().unwrap().discovery.unwrap();
-            assert_eq!((discovery.founds, discovery.expected), (true, 0));
+            assert_eq!((discovery.forms_cluster, discovery.expected), (true, 0));
             assert!(resolved.warnings[0].contains("set --bootstrap-expect"));
         }
     }
@@ -588,7 +590,7 @@ mod tests {
     #[test]
     fn the_gossip_port_in_join_may_mean_gossip() {
         let join = ("join", "a:7946,b");
-        for (flags, founders) in [
+        for (flags, initial_members) in [
             (vec![join], None),
             (vec![join, ("gossip.key", "0123456789abcdef")], None),
             (vec![join, ("peers", THREE)], None),
@@ -597,7 +599,7 @@ mod tests {
             (vec![join, ("bootstrap", "true")], Some(1)),
         ] {
             let found = with(&flags).unwrap().config.cluster().unwrap().discovery.unwrap();
-            assert_eq!(found.founds.then_some(found.expected), founders, "{flags:?}");
+            assert_eq!(found.forms_cluster.then_some(found.expected), initial_members, "{flags:?}");
             let Method::AddressesOrGossip { gossip, .. } = found.method else {
                 panic!("{flags:?}")
             };
@@ -605,8 +607,12 @@ mod tests {
         }
         let discovery = |flags| with(flags).unwrap().config.cluster().unwrap().discovery;
         assert_eq!(discovery(&[("join", "a:17946")]), None);
-        assert!(discovery(&[("join", "a"), ("bootstrap_expect", "3")]).unwrap().founds);
-        assert!(!discovery(&[("join", "a:7946"), ("gossip.bind", "0.0.0.0:7000")]).unwrap().founds);
+        assert!(discovery(&[("join", "a"), ("bootstrap_expect", "3")]).unwrap().forms_cluster);
+        assert!(
+            !discovery(&[("join", "a:7946"), ("gossip.bind", "0.0.0.0:7000")])
+                .unwrap()
+                .forms_cluster
+        );
     }
 
     #[test]
@@ -639,11 +645,11 @@ mod tests {
         }
         let options = found(&[("retry_join", "a,b:7000")]).unwrap();
         assert_eq!(options.method, Method::Addresses(vec!["a:9093".into(), "b:7000".into()]));
-        assert!((options.founds, options.expected) == (true, 3));
+        assert!((options.forms_cluster, options.expected) == (true, 3));
         let provider = found(&[("retry_join", "provider=aws tag_key=a tag_value=b")]).unwrap();
         assert!(matches!(provider.method, Method::Provider { .. }));
         let joins = with(&[("retry_join", "a"), ("node_id", "1")]).unwrap().config.cluster();
-        assert!(!joins.unwrap().discovery.unwrap().founds);
+        assert!(!joins.unwrap().discovery.unwrap().forms_cluster);
         let keeps_trying = with(&[("join", "a"), ("retry_join", "true"), ("node_id", "1")]);
         assert_eq!(keeps_trying.unwrap().config.cluster().unwrap().join, ["a:9093"]);
         for (flags, said) in [

@@ -116,7 +116,7 @@ pub(crate) struct Config {
     pub bootstrap_expect: Option<u16>,
     pub bootstrap_timeout_ms: Option<u64>,
     /// Whether the node id follows from the name of a pod in a StatefulSet. Then those with the lowest numbers
-    /// found the cluster, and pods that are added later never do.
+    /// form the cluster, and pods that are added later never do.
     pub is_pod: bool,
     /// Whether `node_id` means nothing until [`Config::choose_node_id`] is called.
     pub lacks_node_id: bool,
@@ -365,7 +365,7 @@ impl Resolver {
         }
     }
 
-    /// A node that founds alone or joins has no list from which its address follows.
+    /// A node that forms a cluster alone or joins has no list from which its address follows.
     fn derive_without_peers(&mut self, host: &str) {
         let value = |name: &str| self.chosen.get(name).map(|(value, _)| value);
         let others = cluster::SEARCHES.into_iter().find(|name| value(name).is_some());

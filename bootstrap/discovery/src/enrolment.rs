@@ -1,7 +1,7 @@
 //! The discovery protocol of etcd: nodes write their addresses into a directory of a public etcd server. For
 //! development.
 //!
-//! The URL names the directory, and `_config/size` in it says how many nodes found the cluster. The server orders the
+//! The URL names the directory, and `_config/size` in it says how many nodes form the cluster. The server orders the
 //! entries by their creation, so all nodes agree on who the first ones are. An entry keeps its place when its node
 //! writes it again.
 
@@ -32,7 +32,7 @@ pub struct Enrolment {
 /// Who has enrolled so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roll {
-    /// How many nodes found the cluster.
+    /// How many nodes form the cluster.
     pub size: u16,
     /// The addresses of the first nodes, at most `size`.
     pub first: BTreeSet<String>,
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_entries_found_the_cluster() {
+    fn the_first_entries_form_the_cluster() {
         let entry = |name: &str, created: u64| {
             serde_json::json!({
                 "key": format!("/discovery/token/{name}"), "createdIndex": created,

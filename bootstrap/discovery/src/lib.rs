@@ -1,7 +1,7 @@
 //! Where others keep the addresses of nodes: the tags of virtual machines at AWS, the pods of Kubernetes, and the
 //! discovery protocol of etcd. On shard 0.
 //!
-//! Asks over HTTP, and reports addresses or an error. Who is at an address, and who founds a cluster, is decided
+//! Asks over HTTP, and reports addresses or an error. Who is at an address, and who forms a cluster, is decided
 //! elsewhere.
 
 mod aws;

@@ -5,8 +5,8 @@
 //! before it counts as lost.
 //!
 //! [`Gossip`] is a state machine without I/O: datagrams, calls and the time go in, [`Effects`] come out. [`run`]
-//! drives it. Gossip only *finds* nodes. Who belongs to a cluster, and who founds it, is decided elsewhere, so a
-//! datagram that is forged or repeated can delay a founding at most. `FORMAT.md` specifies the datagrams.
+//! drives it. Gossip only *finds* nodes. Who belongs to a cluster, and who forms it, is decided elsewhere, so a
+//! datagram that is forged or repeated can delay a formation at most. `FORMAT.md` specifies the datagrams.
 
 mod codec;
 mod driver;

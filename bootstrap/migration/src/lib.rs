@@ -37,7 +37,7 @@ pub struct Node {
     /// As a member of its cluster of one.
     pub member: Member,
     /// Whether its metadata must exist.
-    pub is_founded: bool,
+    pub is_formed: bool,
     /// For one of the logs that the layout names.
     pub wal: WalOptions,
 }

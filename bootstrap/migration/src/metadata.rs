@@ -1,6 +1,6 @@
 //! The old `__meta`: its snapshot, and the commands after it. They become one snapshot of today.
 //!
-//! The old snapshot lacks members, terms and moves. Of the commands only `Found` has changed, and
+//! The old snapshot lacks members, terms and moves. Of the commands only `FormCluster` has changed, and
 //! today's state machine gives out the same ids for them. A sole voter has committed all of its entries.
 
 use std::io;
@@ -20,7 +20,7 @@ use crate::{directories, Node};
 
 const DIRECTORY: &str = "meta";
 const MAGIC: &[u8] = b"CHRMETA\n";
-/// Version and kind of the old command `Found`.
+/// Version and kind of the old command `FormCluster`.
 const FOUND: &[u8] = &[1, 1];
 
 /// The metadata with all commands applied.
@@ -41,7 +41,7 @@ pub(crate) async fn convert(
 ) -> Result<Option<Metadata>, Cause> {
     let corrupt = |what: &dyn std::fmt::Display| Cause::MetadataCorrupt(what.to_string());
     let Some(replica) = logs[0].replicas.get(&META_OWNER) else {
-        let is_empty = !node.is_founded && logs.iter().all(|log| log.replicas.is_empty());
+        let is_empty = !node.is_formed && logs.iter().all(|log| log.replicas.is_empty());
         return if is_empty { Ok(None) } else { Err(corrupt(&"its log is missing")) };
     };
     let mark = replica.checkpoint.as_ref().filter(|_| replica.fence.is_none());
@@ -119,7 +119,11 @@ fn apply(
             let (now_ms, cluster_id) = (fields.i64()?, Uuid::from_bytes(fields.array()?));
             (
                 now_ms,
-                Command::Found { cluster_id, feature_level: fields.i16()?, members: vec![member] },
+                Command::FormCluster {
+                    cluster_id,
+                    feature_level: fields.i16()?,
+                    members: vec![member],
+                },
             )
         }
         None => Command::decode(&payload)?,

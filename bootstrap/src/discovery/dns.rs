@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use founding::{Founders, NAMED_MIN};
+use formation::{InitialMembers, NAMED_MIN};
 use rt::{Service, Services, Shard};
 use shards::nodes::raft_address;
 
@@ -61,8 +61,8 @@ pub(crate) struct Records {
     server: Option<SocketAddr>,
     /// While there are fewer records, more are about to appear.
     expected: u16,
-    /// Whether the records say who founds the cluster.
-    give_founders: bool,
+    /// Whether the records say who forms the cluster.
+    give_initial_members: bool,
     ordinal: Option<usize>,
 }
 
@@ -70,13 +70,19 @@ impl Records {
     pub(crate) fn new(
         srv: &str,
         server: Option<SocketAddr>,
-        founders: Founders,
+        initial_members: InitialMembers,
         expected: u16,
         own: &Own<'_>,
     ) -> Records {
         let names = record_names(srv);
         let ordinal = ordinal(own).filter(|_| is_service(&names[0]));
-        Records { names, server, expected, give_founders: founders == Founders::Named, ordinal }
+        Records {
+            names,
+            server,
+            expected,
+            give_initial_members: initial_members == InitialMembers::Named,
+            ordinal,
+        }
     }
 
     /// What the log says as long as the records do not lead to the nodes.
@@ -93,7 +99,7 @@ impl Records {
         }
     }
 
-    /// Tells the driver of the founding where nodes may be.
+    /// Tells the formation driver where nodes may be.
     pub(crate) async fn watch(mut self, shard: Shard, inbox: Inbox) {
         let (name, mut known, mut series) = (self.names[0].clone(), BTreeSet::new(), None);
         loop {
@@ -106,7 +112,7 @@ impl Records {
                         tracing::info!("Discovered {} peers via DNS", places.len());
                     }
                     // While it counts, a node must see every change.
-                    if self.give_founders && !inbox.is_member() {
+                    if self.give_initial_members && !inbox.is_member() {
                         let now = Steadiness::after(series, places.clone(), ttl, shard.now());
                         let reading = self.reading(places.clone(), &now);
                         if let Some(text) = reading.wait.as_ref().filter(|_| is_new) {

@@ -1,7 +1,7 @@
 //! Addresses with the gossip port, where a Raft port was asked for: `--join node1:7946`.
 //!
 //! Each of them is a gossip address unless a Raft port responds there. Until one of the two responds, the driver of the
-//! founding takes it for a Raft address at which nobody is, and so founds nothing. This node gossips only while it
+//! formation takes it for a Raft address at which nobody is, and so forms no cluster. This node gossips only while it
 //! may have to: the nodes of a cluster whose Raft port is 7946 keep no port for gossip open. On shard 0.
 
 use std::cell::RefCell;
@@ -21,7 +21,7 @@ use crate::formation_driver::{Inbox, Input};
 use crate::places::Places;
 
 /// A firewall may drop TCP to a gossip port, and gossip must not wait long for that. A Raft port that is slower still
-/// responds to the hellos of the founding.
+/// responds to the hellos of the formation.
 const ASK_LIMIT: Duration = Duration::from_millis(500);
 /// Between two requests of a member to an address at which nothing has responded.
 const MEMBER_PAUSE: Duration = Duration::from_secs(5);

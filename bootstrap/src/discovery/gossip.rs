@@ -80,7 +80,7 @@ impl Talk {
             if inbox.is_member() {
                 *known = there.collect();
             } else if known.len() <= NODES_MAX {
-                // Whoever is silent now may found a cluster with others.
+                // Whoever is silent now may form a cluster with others.
                 known.extend(there);
             }
             if !known.is_empty() {

@@ -1,9 +1,9 @@
 //! How this node finds the others: in DNS, by gossip, at a cloud provider, or where nodes register. On shard 0, for
 //! as long as it runs, since nodes move and appear late.
 //!
-//! Each method reports addresses to the driver of the founding (`places.rs`). Who is at an address, and whether those
-//! nodes found a cluster, is none of its business. But what it reports must never shrink while this node belongs to no
-//! cluster: a node that is silent now may have founded one.
+//! Each method reports addresses to the formation driver (`places.rs`). Who is at an address, and whether those
+//! nodes form a cluster, is none of its business. But what it reports must never shrink while this node belongs to no
+//! cluster: a node that is silent now may have formed one.
 
 mod dns;
 mod either;
@@ -13,7 +13,7 @@ mod steadiness;
 
 use std::time::Duration;
 
-use founding::Founders;
+use formation::InitialMembers;
 use replication::Network;
 use rt::Shard;
 use shards::config::{DiscoveryOptions, Method, PeerOptions};
@@ -32,7 +32,7 @@ const ADDRESSES: &str = "`retry_join`";
 /// A method that is ready to look.
 pub(crate) struct Finder {
     way: Way,
-    founders: Founders,
+    initial_members: InitialMembers,
 }
 
 enum Way {
@@ -62,20 +62,20 @@ impl Own<'_> {
 }
 
 impl Finder {
-    /// Opens what the method needs. A server in which the nodes register also decides who the founding members are.
+    /// Opens what the method needs. A server in which the nodes register also decides who the initial members are.
     pub(crate) async fn open(
         shard: &Shard,
         options: &DiscoveryOptions,
         own: &Own<'_>,
         reason: &Reason,
     ) -> Result<Finder, FormationError> {
-        let mut founders = expected(options.founds, options.expected);
+        let mut initial_members = expected(options.forms_cluster, options.expected);
         let way = match &options.method {
             Method::Dns { srv, server } => {
-                if options.founds && options.expected == 0 {
-                    founders = Founders::Named;
+                if options.forms_cluster && options.expected == 0 {
+                    initial_members = InitialMembers::Named;
                 }
-                Way::Dns(dns::Records::new(srv, *server, founders, options.expected, own))
+                Way::Dns(dns::Records::new(srv, *server, initial_members, options.expected, own))
             }
             Method::Gossip(gossip) => Way::Gossip(gossip::Talk::open(shard, gossip, own)?),
             Method::Addresses(addresses) => Way::Addresses(addresses.clone(), None),
@@ -88,18 +88,18 @@ impl Finder {
             }
             Method::Enrolment(url) => {
                 let enrolled = registries::Enrolled::enter(shard, url, own, reason).await;
-                founders = expected(enrolled.roll.is_first, enrolled.roll.size);
+                initial_members = expected(enrolled.roll.is_first, enrolled.roll.size);
                 Way::Enrolment(enrolled)
             }
         };
-        Ok(Finder { way, founders })
+        Ok(Finder { way, initial_members })
     }
 
-    pub(crate) fn founders(&self) -> Founders {
-        self.founders
+    pub(crate) fn initial_members(&self) -> InitialMembers {
+        self.initial_members
     }
 
-    /// Says what is missing before anything is found. Until then this node founds nothing.
+    /// Says what is missing before anything is found. Until then this node forms no cluster.
     pub(crate) fn announce(&self, places: &mut Places, own: &Own<'_>) {
         match &self.way {
             Way::Dns(records) => places.search(dns::DNS, records.search(&own.address())),
@@ -130,11 +130,11 @@ impl Finder {
     }
 }
 
-/// So many nodes found the cluster; `founds` says whether this one may be among them.
-fn expected(founds: bool, count: u16) -> Founders {
-    match founds {
-        true => Founders::Expected(count),
-        false => Founders::Others,
+/// So many nodes form the cluster; `forms_cluster` says whether this one may be among them.
+fn expected(forms_cluster: bool, count: u16) -> InitialMembers {
+    match forms_cluster {
+        true => InitialMembers::Expected(count),
+        false => InitialMembers::Others,
     }
 }
 

@@ -125,7 +125,7 @@ impl Enrolled {
         places.search(ENROLMENT, Search { missing, ..Search::default() });
     }
 
-    /// Reports the founding members when all of them have registered. They are the same for ever.
+    /// Reports the initial members when all of them have registered. They are the same for ever.
     pub(crate) async fn watch(mut self, shard: Shard, inbox: Inbox) {
         while self.roll.first.len() < self.roll.size.into() {
             inbox.look_in_vain(ENROLMENT, self.missing());

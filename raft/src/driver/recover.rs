@@ -164,7 +164,7 @@ fn newest_membership(
 ) -> Result<(Index, ConfState), Fence> {
     match &replica.membership {
         // A record from a later term is newer than the checkpoint, even if its index is lower: a forced
-        // founding writes one at the end of a log that has not reached its snapshot's membership yet.
+        // formation writes one at the end of a log that has not reached its snapshot's membership yet.
         Some((index, term, body))
             if *index > head.membership_index || *term > head.hard_state.term =>
         {

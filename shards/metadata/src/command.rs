@@ -4,7 +4,7 @@
 //! `option` a byte 0 or 1 and the value):
 //! ```text
 //! version u8 (COMMAND_VERSION) | kind u8 | now_ms i64 | body by kind
-//! 1 Found             cluster_id [16], feature_level i16, list<member{node i32, uuid [16], replica u64}>
+//! 1 FormCluster       cluster_id [16], feature_level i16, list<member{node i32, uuid [16], replica u64}>
 //! 2 RegisterBroker    node i32, node_uuid [16], list<endpoint{name str, host str, port u16}>, rack option<str>
 //! 3 UnregisterBroker  node i32
 //! 4 CreateTopics      list<topic{id [16], name str, list<partition: list<node i32>>, list<config{str, str}>}>
@@ -70,9 +70,9 @@ pub type Assignment = Vec<NodeId>;
 /// it is deterministic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// The first command of a cluster, with its founding members. Repeating it with the same id
+    /// The first command of a cluster, with its initial members. Repeating it with the same id
     /// changes nothing.
-    Found { cluster_id: Uuid, feature_level: i16, members: Vec<Member> },
+    FormCluster { cluster_id: Uuid, feature_level: i16, members: Vec<Member> },
     /// Registers a broker with its addresses; sent at each start of a node.
     RegisterBroker { node: NodeId, node_uuid: Uuid, endpoints: Vec<Endpoint>, rack: Option<String> },
     /// Removes a node that holds no replicas of partitions from the cluster. Its id is free then.
@@ -104,7 +104,7 @@ pub enum Command {
     /// A node leaves the cluster in order: first it gets no more replicas, and those that it has are moved.
     Drain { node: NodeId, step: DrainStep },
     /// All other nodes are lost for good, and so is what they had. Partitions of which this node has nothing
-    /// begin anew. Only a forced founding writes this. No client has seen a leader epoch above `term`.
+    /// begin anew. Only a forced formation writes this. No client has seen a leader epoch above `term`.
     KeepOnly { node: NodeId, term: Term, empty: Vec<GroupId> },
     /// Changes users, ACLs and quotas, all at once.
     ChangeAccess { changes: Vec<access::Change> },
@@ -248,7 +248,7 @@ impl Command {
 
     pub(super) fn kind(&self) -> u8 {
         match self {
-            Command::Found { .. } => 1,
+            Command::FormCluster { .. } => 1,
             Command::RegisterBroker { .. } => 2,
             Command::UnregisterBroker { .. } => 3,
             Command::CreateTopics { .. } => 4,
@@ -284,7 +284,7 @@ impl Command {
 
     pub(super) fn encode_body(&self, w: &mut Writer) {
         match self {
-            Command::Found { cluster_id, feature_level, members } => {
+            Command::FormCluster { cluster_id, feature_level, members } => {
                 w.uuid(*cluster_id);
                 w.i16(*feature_level);
                 w.list(members, write_member);
@@ -354,7 +354,7 @@ impl Command {
 
     pub(super) fn decode_body(kind: u8, r: &mut Fields<'_>) -> Result<Command, DecodeError> {
         Ok(match kind {
-            1 => Command::Found {
+            1 => Command::FormCluster {
                 cluster_id: Uuid::from_bytes(r.array()?),
                 feature_level: r.i16()?,
                 members: r.list(read_member)?,

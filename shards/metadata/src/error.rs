@@ -62,10 +62,10 @@ pub enum MetaError {
     ReplicasChanged,
     /// The cluster already has another id.
     #[error("the cluster already exists")]
-    AlreadyFounded,
+    AlreadyFormed,
     /// A node can only join a cluster that exists.
     #[error("the cluster is not founded yet")]
-    NotFounded,
+    NotFormed,
     /// The command needs a newer feature level than the cluster runs at, or would lower it.
     #[error("feature level {asked} is not possible, the cluster is at {current} and this broker knows up to {known}")]
     FeatureLevel { asked: i16, current: i16, known: i16 },

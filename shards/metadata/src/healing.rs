@@ -260,7 +260,8 @@ mod tests {
     /// Group 1 is on nodes 1, 2 and 3, and group 2 on node 3.
     fn state() -> State {
         let mut state = State::new();
-        let found = Command::Found { cluster_id: uuid(9), feature_level: 1, members: Vec::new() };
+        let found =
+            Command::FormCluster { cluster_id: uuid(9), feature_level: 1, members: Vec::new() };
         apply(&mut state, found).unwrap();
         apply(&mut state, Command::SetFormatLevel { level: HEALING_LEVEL }).unwrap();
         for (node, node_uuid) in (1..=3).map(|id| (NodeId(id), uuid(id))) {

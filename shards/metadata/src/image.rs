@@ -31,7 +31,7 @@ use super::topics::{metric_name, Topics};
 
 /// The Raft group of `__meta` itself. It is in no image.
 pub const META_GROUP: GroupId = GroupId(0);
-/// The replica of `__meta` on the node that founded the cluster.
+/// The replica of `__meta` on the node that formed the cluster.
 pub const META_OWNER: Owner = Owner { group: META_GROUP, replica: ReplicaId(1) };
 
 /// The newest feature level this build works at. Shown to clients as `metadata.version`:
@@ -165,7 +165,7 @@ pub struct AddressedPartition<'a> {
 }
 
 impl Image {
-    /// The image of a cluster that is not founded yet.
+    /// The image of a cluster that is not formed yet.
     pub fn empty() -> Image {
         Image {
             version: 0,
@@ -209,7 +209,7 @@ impl Image {
         self.access.clone()
     }
 
-    pub fn is_founded(&self) -> bool {
+    pub fn is_formed(&self) -> bool {
         !self.cluster_id.is_nil()
     }
 

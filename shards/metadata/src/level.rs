@@ -122,7 +122,7 @@ impl Command {
             Command::Stop(_) => STOPS_LEVEL,
             Command::Balance(_) => BALANCING_LEVEL,
             Command::Policy(_) => POLICY_LEVEL,
-            Command::Found { .. }
+            Command::FormCluster { .. }
             | Command::RegisterBroker { .. }
             | Command::UnregisterBroker { .. }
             | Command::CreateTopics { .. }

@@ -290,7 +290,7 @@ mod tests {
         let members = (1..=nodes).map(member).collect();
         let cluster_id = Uuid::from_u128(99);
         state
-            .apply(Command::Found { cluster_id, feature_level: FEATURE_LEVEL, members }, 0)
+            .apply(Command::FormCluster { cluster_id, feature_level: FEATURE_LEVEL, members }, 0)
             .unwrap();
         state
     }

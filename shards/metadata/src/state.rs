@@ -29,11 +29,11 @@ pub(crate) const PRODUCER_ID_BLOCK: i32 = 1000;
 /// Groups below are not partitions: 0 is `__meta`.
 const FIRST_GROUP: GroupId = GroupId(1);
 
-/// Lower replica ids belong to the replicas of `__meta` on the founding members.
+/// Lower replica ids belong to the replicas of `__meta` on the initial members.
 const FIRST_REPLICA: ReplicaId = ReplicaId(1 << 16);
 
 /// The term with which the first groups begin, `__meta` included. Not 0, so that an empty replica
-/// cannot be mistaken for one of a founded cluster.
+/// cannot be mistaken for one of a formed cluster.
 pub const FIRST_TERM: Term = Term(5);
 
 /// Each [`Command::ReserveEpochs`] reserves this many further terms, so that not every election
@@ -113,8 +113,8 @@ impl State {
     ) -> Result<Outcome, MetaError> {
         match command {
             Command::OnShards { choice, command } => self.apply_on(&choice, *command, now_ms),
-            Command::Found { cluster_id, feature_level, members } => {
-                self.found(cluster_id, feature_level, members)
+            Command::FormCluster { cluster_id, feature_level, members } => {
+                self.form_cluster(cluster_id, feature_level, members)
             }
             Command::RegisterBroker { node, node_uuid, endpoints, rack } => {
                 self.register(node, node_uuid, endpoints, rack, now_ms)
@@ -171,7 +171,7 @@ impl State {
         image
     }
 
-    fn found(
+    fn form_cluster(
         &mut self,
         cluster_id: Uuid,
         feature_level: i16,
@@ -180,8 +180,8 @@ impl State {
         if self.image.cluster_id == cluster_id {
             return Ok(Outcome::Done);
         }
-        if self.image.is_founded() || cluster_id.is_nil() {
-            return Err(MetaError::AlreadyFounded);
+        if self.image.is_formed() || cluster_id.is_nil() {
+            return Err(MetaError::AlreadyFormed);
         }
         self.check_feature_level(feature_level)?;
         let image = self.change();
@@ -192,8 +192,8 @@ impl State {
     }
 
     pub(super) fn admit(&mut self, node: NodeId, uuid: Uuid) -> Result<Outcome, MetaError> {
-        if !self.image.is_founded() {
-            return Err(MetaError::NotFounded);
+        if !self.image.is_formed() {
+            return Err(MetaError::NotFormed);
         }
         let member = self.image.member(node).map(|member| member.uuid);
         let broker = self.image.broker(node).map(|broker| broker.uuid);

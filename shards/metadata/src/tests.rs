@@ -49,19 +49,19 @@ fn with_broker() -> State {
 }
 
 #[test]
-fn a_cluster_is_founded_once() {
+fn a_cluster_is_formed_once() {
     let mut state = State::new();
-    let found = |n| Command::Found {
+    let form = |n| Command::FormCluster {
         cluster_id: Uuid::from_u128(n),
         feature_level: FEATURE_LEVEL,
         members: vec![],
     };
-    assert!(!state.image().is_founded());
-    one(&mut state, found(9)).unwrap();
+    assert!(!state.image().is_formed());
+    one(&mut state, form(9)).unwrap();
     let version = state.image().version();
-    one(&mut state, found(9)).unwrap();
+    one(&mut state, form(9)).unwrap();
     assert_eq!(state.image().version(), version, "repeating it changes nothing");
-    assert_eq!(one(&mut state, found(10)), Err(MetaError::AlreadyFounded));
+    assert_eq!(one(&mut state, form(10)), Err(MetaError::AlreadyFormed));
     assert_eq!(state.image().cluster_id(), "AAAAAAAAAAAAAAAAAAAACQ");
 }
 
@@ -72,13 +72,14 @@ fn a_node_is_admitted_once_and_bound_to_its_uuid() {
     let mut state = State::new();
     let admit =
         |node, uuid| Command::AdmitNode { node: NodeId(node), node_uuid: Uuid::from_u128(uuid) };
-    assert_eq!(one(&mut state, admit(3, 3)), Err(MetaError::NotFounded));
-    let founder = Member { node: NodeId(1), uuid: Uuid::from_u128(1), replica: ReplicaId(2) };
+    assert_eq!(one(&mut state, admit(3, 3)), Err(MetaError::NotFormed));
+    let initial_member =
+        Member { node: NodeId(1), uuid: Uuid::from_u128(1), replica: ReplicaId(2) };
     let (cluster_id, feature_level) = (Uuid::from_u128(9), FEATURE_LEVEL);
-    let found = Command::Found { cluster_id, feature_level, members: vec![founder] };
+    let found = Command::FormCluster { cluster_id, feature_level, members: vec![initial_member] };
     one(&mut state, found).unwrap();
     one(&mut state, admit(1, 1)).unwrap();
-    assert_eq!(state.image().member(NodeId(1)), Some(&founder));
+    assert_eq!(state.image().member(NodeId(1)), Some(&initial_member));
     assert_eq!(one(&mut state, admit(1, 7)), Err(MetaError::BrokerIdTaken { node: NodeId(1) }));
 
     one(&mut state, admit(3, 3)).unwrap();
@@ -277,7 +278,7 @@ fn a_removed_node_leaves_places_for_its_successor() {
     assert_eq!(one(&mut state, remove(2)), Err(in_use(2)));
     // The removed node may have run on and filled the new replica: its successor has another one.
     let cluster_id = Uuid::from_u128(9);
-    let found = Command::Found { cluster_id, feature_level: FEATURE_LEVEL, members: vec![] };
+    let found = Command::FormCluster { cluster_id, feature_level: FEATURE_LEVEL, members: vec![] };
     one(&mut state, found).unwrap();
     one(&mut state, Command::AdmitNode { node: NodeId(3), node_uuid: Uuid::from_u128(33) })
         .unwrap();
@@ -567,7 +568,7 @@ fn commands() -> impl Strategy<Value = Command> {
     let pairs = || prop::collection::vec((names(), names()), 0..3);
     let changes = prop::collection::vec((names(), prop::option::of(names())), 0..3);
     prop_oneof![
-        (0..2u128).prop_map(|n| Command::Found {
+        (0..2u128).prop_map(|n| Command::FormCluster {
             cluster_id: Uuid::from_u128(n),
             feature_level: 27,
             members: vec![Member {

@@ -37,11 +37,11 @@ pub(crate) fn check_hello(
     let known_uuid = known.and_then(|peer| peer.uuid);
     // It may have been removed, and ask whether it was.
     let was_member = own.cluster.is_some() && own.cluster == other.cluster;
-    let may_ask = was_member && hello.purpose == Purpose::Founding;
+    let may_ask = was_member && hello.purpose == Purpose::Formation;
     if known_uuid.is_some_and(|uuid| uuid != other.uuid) && !may_ask {
         return Err(Refusal::Uuid);
     }
-    if hello.purpose != Purpose::Founding {
+    if hello.purpose != Purpose::Formation {
         if !is_serving {
             return Err(Refusal::NotReady);
         }
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn an_older_build_is_refused_once_the_level_is_raised() {
         let own = identity(1, 1, Some(7));
-        let old = Hello { version_max: 1, ..hello(Purpose::Founding, identity(2, 2, None)) };
+        let old = Hello { version_max: 1, ..hello(Purpose::Formation, identity(2, 2, None)) };
         assert_eq!(check_hello(&old, &own, None, true, 1), Ok(1));
         assert_eq!(check_hello(&old, &own, None, true, 2), Err(Refusal::Version));
         // It has not heard of the new level yet.
@@ -137,17 +137,17 @@ mod tests {
         let (fresh, member) = (identity(1, 1, None), identity(1, 1, Some(7)));
         for own in [&fresh, &member] {
             for cluster in [None, Some(7)] {
-                let request = hello(Purpose::Founding, identity(3, 3, cluster));
+                let request = hello(Purpose::Formation, identity(3, 3, cluster));
                 assert_eq!(check_hello(&request, own, None, false, 1), Ok(VERSION_MAX));
             }
         }
-        let stranger = hello(Purpose::Founding, identity(3, 3, Some(8)));
+        let stranger = hello(Purpose::Formation, identity(3, 3, Some(8)));
         assert_eq!(check_hello(&stranger, &member, None, false, 1), Err(Refusal::Cluster));
         let wiped = Peer { node: NodeId(3), uuid: Some(NodeUuid([9; 16])), address: String::new() };
-        let request = hello(Purpose::Founding, identity(3, 3, None));
+        let request = hello(Purpose::Formation, identity(3, 3, None));
         assert_eq!(check_hello(&request, &member, Some(&wiped), true, 1), Err(Refusal::Uuid));
         // It was removed, and another node has its id now.
-        let request = hello(Purpose::Founding, identity(3, 3, Some(7)));
+        let request = hello(Purpose::Formation, identity(3, 3, Some(7)));
         assert_eq!(check_hello(&request, &member, Some(&wiped), true, 1), Ok(VERSION_MAX));
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::config::FOUNDING_MAX_BYTES;
+use crate::config::FORMATION_MAX_BYTES;
 use crate::connection::max_bytes;
 use crate::dial::{ConnectError, Destination};
 use crate::frame::{Batch, FrameError, Kind, Request, Response, Status};
@@ -57,14 +57,14 @@ impl Network {
     /// Sends a request to the node at `HOST:PORT` and waits at most `timeout` for the response.
     ///
     /// # Panics
-    /// If the request is longer than [`FOUNDING_MAX_BYTES`].
+    /// If the request is longer than [`FORMATION_MAX_BYTES`].
     pub async fn ask(
         &self,
         address: &str,
         request: Bytes,
         timeout: Duration,
     ) -> Result<Reply, AskError> {
-        assert!(request.len() <= FOUNDING_MAX_BYTES, "a request of {} bytes", request.len());
+        assert!(request.len() <= FORMATION_MAX_BYTES, "a request of {} bytes", request.len());
         let asking = self.exchange(address, request, timeout);
         let asked = self.inner.shard.timeout(timeout, asking).await;
         asked.unwrap_or(Err(AskError::Timeout(timeout)))
@@ -92,15 +92,15 @@ impl Network {
         let mut batch = Batch::default();
         let request = Request { id: 1, timeout_ms, kind: 0, body: query };
         batch.push(Kind::Request, &request.encode());
-        net.stats.sent(Purpose::Founding, batch.frames(), batch.bytes());
+        net.stats.sent(Purpose::Formation, batch.frames(), batch.bytes());
         let lost = |ended: Ended| AskError::Lost(ended.to_string());
         let written = wire.write_all(&net.shard, &mut batch.take(), timeout).await;
         written.map_err(|error| lost(error.into()))?;
         let mut reader = Reader::new();
-        let limit = |kind| max_bytes(&net.config.limits, Purpose::Founding, kind);
+        let limit = |kind| max_bytes(&net.config.limits, Purpose::Formation, kind);
         let (kind, frame) = reader.next(&net.shard, &wire, timeout, limit).await.map_err(lost)?;
         let body = frame.body();
-        net.stats.received(Purpose::Founding, body.len());
+        net.stats.received(Purpose::Formation, body.len());
         let response = match kind {
             Kind::Response => Response::decode(body),
             _ => Err(FrameError::Misplaced(kind)),

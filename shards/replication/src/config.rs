@@ -17,8 +17,8 @@ pub const CALL_MAX_BYTES: usize = 1 << 20;
 pub const BULK_MAX_BYTES: usize = 16 << 20;
 /// Calls of this kind and above may transfer much data, and so use a separate connection.
 pub const BULK_KINDS: u16 = 0x8000;
-/// The longest request or response during the founding of a cluster.
-pub(crate) const FOUNDING_MAX_BYTES: usize = 64 << 10;
+/// The longest request or response during the formation of a cluster.
+pub(crate) const FORMATION_MAX_BYTES: usize = 64 << 10;
 /// The longest notice.
 pub const NOTICE_MAX_BYTES: usize = 256 << 10;
 

@@ -10,7 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use rt::{Either, Instant, Shard};
 
-use crate::config::{Limits, BULK_MAX_BYTES, CALL_MAX_BYTES, FOUNDING_MAX_BYTES, NOTICE_MAX_BYTES};
+use crate::config::{
+    Limits, BULK_MAX_BYTES, CALL_MAX_BYTES, FORMATION_MAX_BYTES, NOTICE_MAX_BYTES,
+};
 use crate::frame::{
     count_raft, Batch, FrameError, Kind, Verified, HEADER_BYTES, NOTICE_HEADER_BYTES,
     REQUEST_HEADER_BYTES,
@@ -156,7 +158,7 @@ pub(crate) fn max_bytes(
         (Purpose::Heartbeat, Kind::Notice) => Ok(NOTICE_HEADER_BYTES + NOTICE_MAX_BYTES),
         (Purpose::Call, Kind::Request | Kind::Response) => call(CALL_MAX_BYTES),
         (Purpose::Bulk, Kind::Request | Kind::Response) => call(BULK_MAX_BYTES),
-        (Purpose::Founding, Kind::Request | Kind::Response) => call(FOUNDING_MAX_BYTES),
+        (Purpose::Formation, Kind::Request | Kind::Response) => call(FORMATION_MAX_BYTES),
         _ => Err(FrameError::Misplaced(kind)),
     }
 }

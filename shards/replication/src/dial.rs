@@ -73,7 +73,7 @@ pub(crate) struct Destination {
 impl Destination {
     /// Whichever node is at an address, for a request.
     pub(crate) const ANY_NODE: Destination =
-        Destination { purpose: Purpose::Founding, target: (0, 0), node: None, tests_tls: false };
+        Destination { purpose: Purpose::Formation, target: (0, 0), node: None, tests_tls: false };
 }
 
 impl Network {

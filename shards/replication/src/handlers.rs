@@ -26,7 +26,7 @@ pub struct Handshake {
 }
 
 /// Responds to requests of nodes that may not belong to a cluster yet.
-pub trait Founding {
+pub trait Formation {
     /// Called on shard 0. `None` refuses the request.
     fn respond(
         &self,

@@ -156,13 +156,13 @@ impl Inner {
         let is_member = other.cluster.is_some() && other.cluster_name == own.cluster_name;
         // A request may be an invitation, unless it is refused unread. Other connections are for a node that belonged
         // to their cluster.
-        let may_invite = hello.purpose == Purpose::Founding && hello.version_max >= VERSION_MIN;
+        let may_invite = hello.purpose == Purpose::Formation && hello.version_max >= VERSION_MIN;
         if is_member && own.cluster.is_none() && !may_invite {
             // The shard that is meant may not have started yet.
-            self.founding.called_by_member(other);
+            self.formation.called_by_member(other);
         }
         let target = match hello.purpose {
-            Purpose::Founding => ShardId(0),
+            Purpose::Formation => ShardId(0),
             Purpose::Heartbeat => heartbeat_shard(hello.identity.node, shards),
             _ if hello.target_shards == shards && hello.target < shards => ShardId(hello.target),
             _ => return self.refuse(wire, &hello, Refusal::Shards),

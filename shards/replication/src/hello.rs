@@ -44,7 +44,7 @@ const FLAG_HAS_CLUSTER: u8 = 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// Requests of nodes that may not belong to a cluster yet.
-    Founding = 1,
+    Formation = 1,
     /// Appends in one direction, their responses in the other.
     Raft = 2,
     /// Heartbeats, votes, notices.
@@ -56,7 +56,7 @@ pub enum Purpose {
 
 impl Purpose {
     pub const ALL: [Purpose; 5] =
-        [Purpose::Founding, Purpose::Raft, Purpose::Heartbeat, Purpose::Call, Purpose::Bulk];
+        [Purpose::Formation, Purpose::Raft, Purpose::Heartbeat, Purpose::Call, Purpose::Bulk];
 
     fn of(code: u8) -> Option<Purpose> {
         Purpose::ALL.into_iter().find(|purpose| *purpose as u8 == code)
@@ -64,7 +64,7 @@ impl Purpose {
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Purpose::Founding => "founding",
+            Purpose::Formation => "founding",
             Purpose::Raft => "raft",
             Purpose::Heartbeat => "heartbeat",
             Purpose::Call => "call",

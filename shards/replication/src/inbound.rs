@@ -22,7 +22,7 @@ use rt::{Notify, ShardId, Task};
 use wal::{shard_of, GroupId, NodeId, ReplicaId};
 
 use crate::admission::check_hello;
-use crate::config::{BULK_MAX_BYTES, CALL_MAX_BYTES, FOUNDING_MAX_BYTES};
+use crate::config::{BULK_MAX_BYTES, CALL_MAX_BYTES, FORMATION_MAX_BYTES};
 use crate::connection::{Connection, Sink};
 use crate::frame::{
     first_raft_bytes, FrameError, Kind, Notice, Request, Response, Status, Verified,
@@ -41,16 +41,16 @@ use crate::stats::{add, Loss};
 use crate::wire::Wire;
 
 /// The maximum number of connections from nodes that do not belong to a cluster yet.
-const FOUNDERS_MAX: usize = 64;
+const INITIAL_MEMBERS_MAX: usize = 64;
 /// Shorter payloads are verified faster by reading them than by the checksum of their frame.
 const SUMMED_MIN_BYTES: usize = 2048;
 
-/// What identifies a connection: purpose, node, and the node's shard. Founding requests have a
+/// What identifies a connection: purpose, node, and the node's shard. Formation requests have a
 /// number in place of the shard, since their node ids are not verified.
 type Key = (Purpose, NodeId, u64);
 
 fn is_from((purpose, from, _): &Key, node: NodeId) -> bool {
-    *from == node && *purpose != Purpose::Founding
+    *from == node && *purpose != Purpose::Formation
 }
 
 #[derive(Default)]
@@ -108,10 +108,11 @@ impl InboundConnections {
 
     fn has_space(&self, purpose: Purpose, connections_max: usize) -> bool {
         let all = self.all.borrow();
-        let founders = all.range((Purpose::Founding, NodeId(0), 0)..);
-        let founders = founders.take_while(|((purpose, ..), _)| *purpose == Purpose::Founding);
+        let initial_members = all.range((Purpose::Formation, NodeId(0), 0)..);
+        let initial_members =
+            initial_members.take_while(|((purpose, ..), _)| *purpose == Purpose::Formation);
         all.len() < connections_max
-            && (purpose != Purpose::Founding || founders.count() < FOUNDERS_MAX)
+            && (purpose != Purpose::Formation || initial_members.count() < INITIAL_MEMBERS_MAX)
     }
 
     fn leave(&self, key: Key, number: u64) {
@@ -129,12 +130,12 @@ impl Inner {
     /// Accepts or refuses a connection for this shard, and serves it.
     pub(crate) fn receive_connection(self: &Rc<Inner>, wire: Wire, hello: Hello) {
         let (node, has_tls) = (hello.identity.node, wire.has_tls());
-        let had_tls = self.inbound.have_tls(node).filter(|_| hello.purpose != Purpose::Founding);
+        let had_tls = self.inbound.have_tls(node).filter(|_| hello.purpose != Purpose::Formation);
         if had_tls == Some(true) && !has_tls {
             return self.refuse_plaintext(node, &wire);
         }
         let peer = self.peer(node);
-        let may_succeed = hello.purpose == Purpose::Founding && self.hears_successors.get();
+        let may_succeed = hello.purpose == Purpose::Formation && self.hears_successors.get();
         let known = peer.as_ref().map(|peer| peer.peer()).filter(|_| !may_succeed);
         let (own, is_serving) = (self.identity(), self.member().is_some());
         let verdict = check_hello(&hello, &own, known.as_ref(), is_serving, self.demanded.get());
@@ -153,7 +154,7 @@ impl Inner {
         }
         let number = self.inbound.number();
         let source = match hello.purpose {
-            Purpose::Founding => number,
+            Purpose::Formation => number,
             _ => u64::from(hello.source),
         };
         let key = (hello.purpose, node, source);
@@ -380,7 +381,7 @@ impl InboundSink<'_> {
         let limits = &self.net.config.limits;
         let (calls_max, response_max_bytes) = match self.purpose {
             Purpose::Bulk => (limits.bulk_calls_max, BULK_MAX_BYTES),
-            Purpose::Founding => (1, FOUNDING_MAX_BYTES),
+            Purpose::Formation => (1, FORMATION_MAX_BYTES),
             _ => (limits.calls_max, CALL_MAX_BYTES),
         };
         // The peer respects the limit, but it may give up a call before this node does.
@@ -388,12 +389,12 @@ impl InboundSink<'_> {
             return Err(FrameError::TooManyRequests);
         }
         let Request { id, timeout_ms, kind, body } = request;
-        let (founding, from) = (&self.net.founding, &self.from);
+        let (formation, from) = (&self.net.formation, &self.from);
         let responding = match (self.purpose, self.net.member()) {
-            (Purpose::Founding, _) => {
+            (Purpose::Formation, _) => {
                 let handshake =
                     crate::Handshake { has_tls: self.has_tls, format_level_max: self.version - 1 };
-                founding.respond(from, handshake, body)
+                formation.respond(from, handshake, body)
             }
             (_, Some(member)) if self.has_tls => {
                 member.handlers.call_over_tls(from.node, kind, body)

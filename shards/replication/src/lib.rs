@@ -6,7 +6,7 @@
 //! what it needs to deliver them.
 //!
 //! ```text
-//! Network::start(&shard, config, founding)   every shard; `ask` works from here on
+//! Network::start(&shard, config, formation)   every shard; `ask` works from here on
 //! network.serve(cluster, groups, handlers)   every shard, once the cluster exists
 //! groups.set_outbound(Rc::new(network))
 //! network.set_peers(peers)                   one shard, whenever the members change
@@ -17,7 +17,7 @@
 //!
 //! | purpose   | connections | what for |
 //! |---|---|---|
-//! | founding  | one per request | before the cluster exists |
+//! | formation | one per request | before the cluster exists |
 //! | heartbeat | one, always | heartbeats, votes, notices; shows whether the peer is up |
 //! | raft      | one per pair of shards with common groups, but see `relays.rs` | appends, and their responses in the other direction |
 //! | call, bulk | the same | requests; those that transfer much data have a separate connection |
@@ -62,7 +62,9 @@ pub use config::{Config, Limits, BULK_KINDS, BULK_MAX_BYTES, CALL_MAX_BYTES, NOT
 pub use conflicts::{Conflict, ConflictKind};
 pub use dial::ConnectError;
 pub use foreign::Foreign;
-pub use handlers::{Founding, Handlers, Handshake, LocalFuture, PeerChange, PeerEvent, RaftGroups};
+pub use handlers::{
+    Formation, Handlers, Handshake, LocalFuture, PeerChange, PeerEvent, RaftGroups,
+};
 pub use ids::{ClusterId, Identity, NodeUuid};
 pub use network::Network;
 pub use peers::Peer;

@@ -17,7 +17,7 @@ use wal::{GroupId, NodeId, ReplicaId};
 use crate::config::{Config, NOTICE_MAX_BYTES};
 use crate::conflicts::Conflicts;
 use crate::frame::{Kind, Notice};
-use crate::handlers::{Founding, Handlers, PeerChange, RaftGroups};
+use crate::handlers::{Formation, Handlers, PeerChange, RaftGroups};
 use crate::handshakes::Handshakes;
 use crate::hello::{is_name, VERSION_MAX, VERSION_MIN};
 use crate::ids::{ClusterId, Identity};
@@ -42,7 +42,7 @@ pub(crate) struct Inner {
     pub(crate) shard: Shard,
     pub(crate) config: Config,
     pub(crate) stats: Stats,
-    pub(crate) founding: Rc<dyn Founding>,
+    pub(crate) formation: Rc<dyn Formation>,
     cluster: Cell<Option<ClusterId>>,
     /// See [`Network::expect_cluster`].
     pub(crate) expected: Cell<Option<ClusterId>>,
@@ -76,12 +76,16 @@ pub(crate) struct Member {
 }
 
 impl Network {
-    /// Listens on the Raft port. Until [`Network::serve`] is called, only founding requests are
+    /// Listens on the Raft port. Until [`Network::serve`] is called, only formation requests are
     /// responded. Must be called once, on every shard of the node.
     ///
     /// # Panics
     /// If the shard has a network already, or the cluster's name is not valid ([`is_name`]).
-    pub fn start(shard: &Shard, config: Config, founding: Rc<dyn Founding>) -> io::Result<Network> {
+    pub fn start(
+        shard: &Shard,
+        config: Config,
+        formation: Rc<dyn Formation>,
+    ) -> io::Result<Network> {
         assert!(is_name(&config.identity.cluster_name), "the configuration checks the name");
         let options = ListenOptions { reuse_port: true, ..ListenOptions::new(config.bind) };
         let listener = shard.listen_on_all(options, &config.more_addrs)?;
@@ -89,7 +93,7 @@ impl Network {
         let inner = Rc::new(Inner {
             shard: shard.clone(),
             stats: Stats::default(),
-            founding,
+            formation,
             cluster: Cell::new(config.identity.cluster),
             expected: Cell::new(None),
             demanded: Cell::new(VERSION_MIN),

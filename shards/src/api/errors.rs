@@ -85,8 +85,8 @@ impl From<MetaError> for Refusal {
             | E::RestoreIsRunning
             | E::HasTopics
             | E::Link(_)
-            | E::AlreadyFounded
-            | E::NotFounded
+            | E::AlreadyFormed
+            | E::NotFormed
             | E::NoMember(_)
             | E::NotLeaving(_)
             | E::LastBroker(_)

@@ -272,7 +272,7 @@ fn check_cluster(
         }
     }
     if let Err(error) = image.require_level(BUCKET_LEVEL, "a restore") {
-        // A new cluster raises its level as soon as all founders run.
+        // A new cluster raises its level as soon as all initial members run.
         return Err(if wish.topic.is_none() {
             Refusal::Later(error.to_string())
         } else {

@@ -37,7 +37,7 @@ pub enum Acknowledge {
     Relaxed,
 }
 
-/// How a node that lists nobody founds a cluster.
+/// How a node that lists nobody forms a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Bootstrap {
     /// Not at all.
@@ -54,27 +54,27 @@ pub enum Bootstrap {
 pub struct ClusterOptions {
     /// Keeps clusters apart whose nodes can reach each other.
     pub name: String,
-    /// All founding members, this node included, the same list on each. A node that joins needs to
+    /// All initial members, this node included, the same list on each. A node that joins needs to
     /// list only itself.
     pub peers: Vec<PeerOptions>,
-    /// Raft addresses, `HOST:PORT`, of nodes of a cluster that exists: this node joins it. It founds
+    /// Raft addresses, `HOST:PORT`, of nodes of a cluster that exists: this node joins it. It forms
     /// one only if `bootstrap` or `discovery` says so, and when all of them have responded.
     pub join: Vec<String>,
     pub bootstrap: Bootstrap,
-    /// How this node finds founding members that it does not list.
+    /// How this node finds initial members that it does not list.
     pub discovery: Option<DiscoveryOptions>,
     /// A node that belongs to no cluster after this time gives up.
-    pub founding_limit: Option<Duration>,
+    pub formation_limit: Option<Duration>,
 }
 
 /// How this node finds the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiscoveryOptions {
     pub method: Method,
-    /// The number of founding members. With [`Method::Dns`], 0 stands for all nodes that the records name.
+    /// The number of initial members. With [`Method::Dns`], 0 stands for all nodes that the records name.
     pub expected: u16,
     /// Whether this node may be one of them. Otherwise it only joins.
-    pub founds: bool,
+    pub forms_cluster: bool,
 }
 
 /// Where the addresses of a cluster's nodes are found.

@@ -189,7 +189,7 @@ mod tests {
         let mut state = State::new();
         let members = vec![Member { node: NodeId(1), uuid: Uuid::max(), replica: ReplicaId(1) }];
         let found =
-            Command::Found { cluster_id: Uuid::max(), feature_level: FEATURE_LEVEL, members };
+            Command::FormCluster { cluster_id: Uuid::max(), feature_level: FEATURE_LEVEL, members };
         state.apply(found, 0).unwrap();
         let step = RetentionStep::Declare {
             node: NodeId(1),

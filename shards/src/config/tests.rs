@@ -24,7 +24,9 @@ fn settings() -> Settings {
 fn image(own: &[(&str, &str)], all: &[(&str, &str)]) -> Arc<Image> {
     let mut state = State::new();
     let cluster_id = Uuid::from_u128(1);
-    state.apply(Command::Found { cluster_id, feature_level: 27, members: vec![] }, 0).unwrap();
+    state
+        .apply(Command::FormCluster { cluster_id, feature_level: 27, members: vec![] }, 0)
+        .unwrap();
     let alter = |resource, pairs: &[(&str, &str)]| AlteredResource {
         resource,
         replace: true,

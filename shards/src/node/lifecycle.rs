@@ -64,7 +64,7 @@ pub struct Start {
     /// Records that the log has lost and that no earlier start has handled.
     pub lost: Option<Corruption>,
     /// `__meta` was created by an earlier start of this node.
-    pub founded: bool,
+    pub is_formed: bool,
     /// None for a node that stands alone.
     pub membership: Option<Membership>,
 }
@@ -82,7 +82,7 @@ pub fn start(
 }
 
 async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Broker, StartError> {
-    let Start { shard, options, data, wal, mut recovered, lost, founded, membership } = start;
+    let Start { shard, options, data, wal, mut recovered, lost, is_formed, membership } = start;
     let nodes = Nodes::new(options.settings.node(), membership);
     let groups = Groups::new(&shard, wal.clone(), groups_options(&options, shard.count()));
     let capacity = CHANNELS_MESSAGES / usize::from(shard.count());
@@ -92,7 +92,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
         META_SHARD => {
             let replica = recovered.remove(&nodes.metadata_replicas().0);
             let opened =
-                opening::open(&groups, (&data, &options), replica, &nodes, founded).await?;
+                opening::open(&groups, (&data, &options), replica, &nodes, is_formed).await?;
             opened.0.set_snapshot_threshold(options.replication.snapshot_threshold);
             (Some(opened.0), opened.1)
         }

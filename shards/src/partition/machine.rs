@@ -51,7 +51,7 @@ impl Machine for Partition {
             _ => Leadership::Follower { term },
         };
         if change.first_index.is_some_and(|first| first <= self.producers.committed_index()) {
-            // Only a forced founding elects a replica that lacks committed entries. Its producers came
+            // Only a forced formation elects a replica that lacks committed entries. Its producers came
             // with a snapshot and reflect those entries, whose indexes are now used again.
             self.producers = self.producers.reset(self.committed_index, self.high_watermark());
             self.log.replace_producers();

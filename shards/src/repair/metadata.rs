@@ -64,7 +64,7 @@ impl MendedMetadata {
                 "{fault}; the other nodes of the cluster have it: replace this one"
             )));
         }
-        if !state.image().is_founded() {
+        if !state.image().is_formed() {
             return Err(unreadable(&format!("{fault}; no snapshot of it is left")));
         }
         let end = replica.entries.last().map_or(snapshot, |entry| entry.index);

@@ -74,8 +74,8 @@ fn three_processes_are_one_cluster_and_place_topics_as_kafka_does() {
         node.wait_for_line(&format!("Bootstrap complete for node {asked}"));
         eventually("a node lists all", || cluster.brokers(asked) == [1, 2, 3].into());
     }
-    let founded = "Bootstrapped __meta partition with cluster [";
-    assert!((1..=3).any(|node| cluster.node(node).log().contains(founded)));
+    let formed_line = "Bootstrapped __meta partition with cluster [";
+    assert!((1..=3).any(|node| cluster.node(node).log().contains(formed_line)));
     let created = run(&["topic", "create", "new", "--bootstrap-server", &cluster.addresses()]);
     assert_eq!(
         String::from_utf8_lossy(&created.stdout),

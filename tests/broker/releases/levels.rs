@@ -52,7 +52,7 @@ pub fn wait_for_highest_level(cluster: &mut Cluster) -> u16 {
 }
 
 #[test]
-fn what_this_build_founds_has_its_highest_level() {
+fn what_this_build_forms_has_its_highest_level() {
     assert!(is_at(&Broker::start(), 13));
     let mut cluster = Cluster::new();
     cluster.begin(&[1, 2]);

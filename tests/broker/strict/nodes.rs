@@ -137,7 +137,7 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
     drop(impostor);
     let mut fourth = join("certs/node", "strict");
     fourth.wait_until_ready();
-    // Each change is in the audit log of one node only, although every founder proposes the first.
+    // Each change is in the audit log of one node only, although every initial member proposes the first.
     for (action, origin) in [("BootstrapCluster", "start"), ("AdmitNode \"4\"", "join")] {
         let logs = String::from_iter((1..=3).map(|node| cluster.node(node).log() + "\n"));
         let end = format!("origin=\"{origin}\" confirmed=true");

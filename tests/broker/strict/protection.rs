@@ -86,8 +86,8 @@ fn a_node_without_acls_does_not_join() {
     let member = "--advertised-addr 127.0.0.1 --raft-trusted-network true";
     let secured =
         |port| format!("{} {member} --super-users User:admin", sasl(port, password.path()));
-    let founder = format!("{} --bootstrap --admin-port {admin}", secured(first));
-    let seed = Broker::start_with(&words(&founder));
+    let initial_member = format!("{} --bootstrap --admin-port {admin}", secured(first));
+    let seed = Broker::start_with(&words(&initial_member));
     eventually("it is remembered", || {
         let body = request_with(admin, "GET", "/security/profile", &basic("admin", PASSWORD)).body;
         serde_json::from_str::<Value>(&body).unwrap()["protection"] == "acls"
@@ -100,7 +100,7 @@ fn a_node_without_acls_does_not_join() {
     joiner.set_arguments(&words(&format!("{join} {}", secured(second))));
     assert_eq!(joiner.try_restart(), None);
 
-    let moved = founder.replace(&first.to_string(), &ports::reserve().to_string());
+    let moved = initial_member.replace(&first.to_string(), &ports::reserve().to_string());
     assert!(check(&seed, &moved).1.contains(&format!("set raft.port = {}", first + 1)));
     assert!(!check(&seed, &format!("{moved} --raft-port {}", first + 1)).1.contains("would move"));
 }

@@ -27,7 +27,7 @@ fn publish(sim: &Simulation, records: &[(&str, u16)]) {
 }
 
 /// The server fails for a minute and knows no records for half a minute. Then they appear one after the other,
-/// while each node is started, or long after that. Nobody founds anything with a part of them.
+/// while each node is started, or long after that. Nobody forms a cluster with a part of them.
 #[test]
 fn records_that_appear_late_lead_to_one_cluster() {
     for_seeds(6, |seed| {
@@ -105,7 +105,7 @@ fn a_member_whose_raft_port_leaves_its_record_stays_connected() {
     });
 }
 
-/// A record at which nobody responds may belong to a node that wants to found a cluster with others.
+/// A record at which nobody responds may belong to a node that wants to form a cluster with others.
 #[test]
 fn a_record_without_a_node_keeps_the_gate_closed() {
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], discovering);
@@ -128,13 +128,13 @@ fn nodes_that_are_not_expected_join() {
     cluster.client(|client| async move { client.acquainted(5).await });
 }
 
-/// A StatefulSet has five pods while those that found the cluster have no address yet.
+/// A StatefulSet has five pods while those that form the cluster have no address yet.
 #[test]
-fn pods_that_are_added_found_nothing() {
+fn pods_that_are_added_form_no_cluster() {
     let pods = |node, nodes| {
         let mut options = discovering(node, nodes);
         let discovery = discovery_of(&mut options);
-        (discovery.expected, discovery.founds) = (2, node <= 2);
+        (discovery.expected, discovery.forms_cluster) = (2, node <= 2);
         options
     };
     let cluster = Cluster::with_options(3, &[0, 20, 0, 0, 0].map(seconds), pods);
@@ -213,7 +213,7 @@ fn discovery_of(options: &mut Options) -> &mut DiscoveryOptions {
 fn a_node_gives_up_if_that_is_wanted() {
     let short_timeout = |node, nodes| {
         let mut options = discovering(node, nodes);
-        options.cluster.as_mut().expect("a member").founding_limit = Some(LIMIT / 2);
+        options.cluster.as_mut().expect("a member").formation_limit = Some(LIMIT / 2);
         options
     };
     let cluster = Cluster::with_options(5, &[Duration::ZERO], short_timeout);

@@ -17,13 +17,13 @@ fn told(node: usize, others: &[usize], expected: u16, raft_port: u16) -> Options
     let gossip =
         GossipOptions { bind: ([0; 4], 7946).into(), join: cluster.join.clone(), key: None };
     let method = Method::AddressesOrGossip { addresses: Vec::new(), gossip };
-    cluster.discovery = Some(DiscoveryOptions { method, expected, founds: expected > 0 });
+    cluster.discovery = Some(DiscoveryOptions { method, expected, forms_cluster: expected > 0 });
     options
 }
 
 /// The fourth node only joins. With odd seeds, 7946 is the Raft port of all.
 #[test]
-fn nodes_found_and_join_in_any_order_and_after_a_power_cut() {
+fn nodes_form_and_join_in_any_order_and_after_a_power_cut() {
     for_seeds(8, |seed| {
         let port = [9093, 7946][seed as usize % 2];
         let options = move |node, _| match node {
@@ -48,7 +48,7 @@ fn nodes_found_and_join_in_any_order_and_after_a_power_cut() {
 
 /// Gossip finds the others while the first node still listens for a cluster that knows it.
 #[test]
-fn a_node_that_founds_alone_keeps_what_gossip_finds_meanwhile() {
+fn a_node_that_forms_a_cluster_alone_keeps_what_gossip_finds_meanwhile() {
     let options = |node, _| {
         if node > 1 {
             return told(node, &[1], 0, 9093);
@@ -63,7 +63,7 @@ fn a_node_that_founds_alone_keeps_what_gossip_finds_meanwhile() {
 }
 
 #[test]
-fn nodes_that_expect_no_number_found_nothing() {
+fn nodes_that_expect_no_number_form_no_cluster() {
     let options = |node, _| told(node, &[1, 2, 3], 0, 9093);
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], options);
     cluster.sim.run_for(Duration::from_secs(40));
@@ -76,7 +76,7 @@ fn a_silent_address_keeps_the_gate_closed_and_is_named() {
     let options = |node, _| {
         let mut options = told(node, &[1, 2, 3, 9], 3, 9093);
         let limit = (node == 1).then_some(Duration::from_secs(20));
-        options.cluster.as_mut().expect("a member").founding_limit = limit;
+        options.cluster.as_mut().expect("a member").formation_limit = limit;
         options
     };
     let cluster = Cluster::with_options(2, &[Duration::ZERO; 3], options);
@@ -92,7 +92,7 @@ fn the_kafka_port_of_a_listed_peer_is_named() {
         let cluster = options.cluster.as_mut().expect("a member");
         if node == 1 {
             (cluster.peers[1].kafka_port, cluster.peers[1].raft_port) = (9091, 9092);
-            cluster.founding_limit = Some(Duration::from_secs(20));
+            cluster.formation_limit = Some(Duration::from_secs(20));
         } else {
             cluster.name = "another".to_owned();
         }

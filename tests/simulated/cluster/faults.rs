@@ -51,7 +51,7 @@ impl Stage {
             client.acquainted(nodes).await;
             assert_eq!(client.create(1, TOPIC, PARTITIONS, replicas as i16).await, 0);
             client.leaders(1, TOPIC).await;
-            members::found(&client).await;
+            members::create_group(&client).await;
         });
         let stage = Stage { cluster, nodes, history: History::new(PARTITIONS, WRITERS) };
         stage.add_clients();

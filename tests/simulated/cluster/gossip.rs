@@ -33,14 +33,14 @@ fn with_key(
             key: key.map(str::to_owned),
         };
         let discovery =
-            DiscoveryOptions { method: Method::Gossip(gossip), expected: 3, founds: true };
+            DiscoveryOptions { method: Method::Gossip(gossip), expected: 3, forms_cluster: true };
         options.cluster.iter_mut().for_each(|it| it.discovery = Some(discovery.clone()));
         options
     }
 }
 
 #[test]
-fn nodes_that_are_told_one_of_them_found_a_cluster() {
+fn nodes_that_are_told_one_of_them_form_a_cluster() {
     let late = Duration::from_secs(10);
     let times = [Duration::ZERO, Duration::ZERO, late, late * 2];
     let cluster = Cluster::with_options(1, &times, gossiping(&[1]));
@@ -65,9 +65,9 @@ fn nodes_that_are_told_one_of_them_found_a_cluster() {
     cluster.client(|client| async move { check(&client, 3).await });
 }
 
-/// Each half has as many nodes as are to found a cluster.
+/// Each half has as many nodes as are to form a cluster.
 #[test]
-fn two_halves_of_a_partitioned_network_found_nothing() {
+fn two_halves_of_a_partitioned_network_form_no_cluster() {
     for partitioned_ms in [0, 300, 2_000] {
         let starts = [Duration::from_millis(100); 6];
         let cluster = Cluster::with_options(partitioned_ms, &starts, gossiping(&[1, 4]));

@@ -135,7 +135,7 @@ pub fn options(node: usize, nodes: usize) -> Options {
     options
 }
 
-/// The first broker founds a cluster alone. The others join it through the one before them, and nobody lists
+/// The first broker forms a cluster alone. The others join it through the one before them, and nobody lists
 /// anybody.
 pub fn joining(node: usize, nodes: usize) -> Options {
     let mut options = options(node, nodes);
@@ -146,13 +146,13 @@ pub fn joining(node: usize, nodes: usize) -> Options {
     options
 }
 
-/// The brokers know how many of them found the cluster, and find each other in DNS.
+/// The brokers know how many of them form the cluster, and find each other in DNS.
 pub fn discovering(node: usize, nodes: usize) -> Options {
     let mut options = options(node, nodes);
     if let Some(cluster) = &mut options.cluster {
         cluster.peers.retain(|peer| peer.node.0 == node as i32);
         let method = Method::Dns { srv: "Test.".to_owned(), server: None };
-        cluster.discovery = Some(DiscoveryOptions { method, expected: 3, founds: true });
+        cluster.discovery = Some(DiscoveryOptions { method, expected: 3, forms_cluster: true });
     }
     options
 }

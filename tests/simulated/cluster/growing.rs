@@ -84,7 +84,7 @@ fn a_broker_that_has_stood_alone_becomes_one_of_three() {
     });
 }
 
-/// The others could not see it, and have founded their own cluster.
+/// The others could not see it, and have formed their own cluster.
 #[test]
 fn a_broker_that_has_stood_alone_keeps_out_of_another_cluster() {
     let is_member = Rc::new(Cell::new(false));
@@ -249,13 +249,13 @@ fn a_removed_pod_stands_by_until_it_gets_replicas_or_goes_away() {
 
 /// After the loss of its disk, the node is started once without the settings of its cluster.
 #[test]
-fn a_former_member_that_has_stood_alone_founds_no_second_cluster() {
+fn a_former_member_that_has_stood_alone_forms_no_second_cluster() {
     let ways: [fn(usize, usize) -> Options; 2] = [options, joining];
-    for founded in ways {
+    for way in ways {
         let is_member = Rc::new(Cell::new(true));
         let told = is_member.clone();
         let options = move |node, nodes| {
-            let options = founded(node, nodes);
+            let options = way(node, nodes);
             Options { cluster: options.cluster.clone().filter(|_| told.get()), ..options }
         };
         let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], options);

@@ -63,12 +63,12 @@ impl ClusterClient {
     }
 }
 
-/// The first node of the second cluster would found another one, and knows no address of the others.
+/// The first node of the second cluster would form another one, and knows no address of the others.
 #[test]
 fn a_node_with_an_empty_disk_takes_its_own_place_after_thirty_seconds() {
     let ways: [fn(usize, usize) -> Options; 2] = [crate::cluster::ground::options, joining];
-    for founded in ways {
-        let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], founded);
+    for way in ways {
+        let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], way);
         cluster.await_starts(1);
         cluster.client(|client| async move {
             client.voters(1, 3).await;

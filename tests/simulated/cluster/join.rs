@@ -1,5 +1,5 @@
-//! Clusters without a list of nodes: one node founds, the others join it. None of them is edited or restarted
-//! for that, and a node that joins never founds anything.
+//! Clusters without a list of nodes: one node forms the cluster, the others join it. None of them is edited or restarted
+//! for that, and a node that joins never forms a cluster.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -52,7 +52,7 @@ fn nodes_join_one_after_the_other() {
         for node in 1..=NODES {
             cluster.crash(node, CrashKind::PowerCut);
         }
-        // The founder stays away, and so does whom the second one joined.
+        // The initial member stays away, and so does whom the second one joined.
         for node in 2..=NODES {
             cluster.restart(node);
         }
@@ -116,10 +116,10 @@ fn a_node_that_has_moved_is_found_again() {
     });
 }
 
-/// The founder has lost its disk, and is started as it was the first time. Its cluster goes on without it, and
-/// it joins that instead of founding a second one.
+/// The initial member has lost its disk, and is started as it was the first time. Its cluster goes on without it, and
+/// it joins that instead of forming a second one.
 #[test]
-fn a_founder_without_its_disk_founds_nothing() {
+fn an_initial_member_without_its_disk_forms_no_cluster() {
     for_seeds(4, |seed| {
         let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], joining);
         cluster.await_starts(1);
@@ -133,9 +133,9 @@ fn a_founder_without_its_disk_founds_nothing() {
     });
 }
 
-/// Three nodes are a majority of four. They wait for the cluster all the same, and found no other one.
+/// Three nodes are a majority of four. They wait for the cluster all the same, and form no other one.
 #[test]
-fn nodes_that_join_found_nothing_while_the_cluster_is_away() {
+fn nodes_that_join_form_no_cluster_while_the_cluster_is_away() {
     let late = Duration::from_secs(50);
     let cluster = Cluster::with_options(1, &[late, Duration::ZERO, Duration::ZERO], joining);
     cluster.sim.run_for(late - Duration::from_secs(1));

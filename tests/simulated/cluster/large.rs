@@ -11,7 +11,7 @@ use crate::seeds::for_seeds;
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
-/// Five nodes found the cluster, and the others join through the first one. Nodes 1 to 4 share a rack, and the others
+/// Five nodes form the cluster, and the others join through the first one. Nodes 1 to 4 share a rack, and the others
 /// alternate between two more.
 fn in_racks(node: usize, nodes: usize) -> Options {
     let mut options = options(node, nodes.min(5));

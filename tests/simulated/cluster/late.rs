@@ -1,4 +1,4 @@
-//! Nodes that start after the others have founded the cluster: they join it, at any time and whatever fails
+//! Nodes that start after the others have formed the cluster: they join it, at any time and whatever fails
 //! meanwhile, and a node that has lost its disk is not taken for the one that it was.
 
 use std::cell::Cell;
@@ -120,7 +120,7 @@ fn a_join_survives_every_crash() {
 }
 
 /// A node without its data directory is another node: it has lost votes and records. Unless nodes are replaced, it is refused, whether the
-/// old one was a founder or came late, and the cluster goes on; the old one is welcome.
+/// old one was an initial member or came late, and the cluster goes on; the old one is welcome.
 #[test]
 fn a_node_that_has_lost_its_disk_is_refused() {
     for_seeds(3, |seed| {

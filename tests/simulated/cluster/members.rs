@@ -70,7 +70,7 @@ pub async fn run(client: ClusterClient, history: Shared, owners: SharedOwners) {
 
 /// Gives the group an offset: a group without one is forgotten when its last member has gone, and would begin again
 /// with generation 1.
-pub async fn found(client: &ClusterClient) {
+pub async fn create_group(client: &ClusterClient) {
     loop {
         let node = client.coordinator(1, GROUP).await;
         let response = client.call(node, &commit_request(GROUP, TOPIC, 0), 7).await;

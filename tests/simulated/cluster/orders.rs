@@ -32,7 +32,7 @@ fn waiting(node: usize, nodes: usize) -> Options {
 /// Whoever is asked, and whoever fails then: there is one cluster, and no node needs a second order if one of
 /// those that have voted goes on.
 #[test]
-fn listed_nodes_found_a_cluster_when_they_are_told_to() {
+fn listed_nodes_form_a_cluster_when_they_are_told_to() {
     for_seeds(6, |seed| {
         let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], waiting);
         cluster.sim.run_for(Duration::from_secs(20));
@@ -67,7 +67,7 @@ fn listed_nodes_found_a_cluster_when_they_are_told_to() {
     });
 }
 
-/// One node founds a cluster alone. The second is asked to join it; the third is invited.
+/// One node forms a cluster alone. The second is asked to join it; the third is invited.
 #[test]
 fn nodes_join_when_they_are_told_to() {
     let options = |node, nodes| {
@@ -106,10 +106,10 @@ fn nodes_join_when_they_are_told_to() {
     });
 }
 
-/// A founder has lost its disk, is started as before, and reaches nobody for a minute. It knows the others from the
+/// An initial member has lost its disk, is started as before, and reaches nobody for a minute. It knows the others from the
 /// list, or because it is to ask them first.
 #[test]
-fn a_founder_that_knows_others_founds_nothing_while_it_is_isolated() {
+fn an_initial_member_that_knows_others_forms_no_cluster_while_it_is_isolated() {
     let asking = |node, nodes| {
         let mut options = joining(node, nodes);
         if node == 1 {
@@ -122,13 +122,13 @@ fn a_founder_that_knows_others_founds_nothing_while_it_is_isolated() {
     let both: [fn(usize, usize) -> Options; 2] = [asking, options];
     for options in both {
         let cluster = Cluster::with_options(8, &[Duration::ZERO; 3], options);
-        lose_a_founder(&cluster);
+        lose_an_initial_member(&cluster);
     }
 }
 
 /// The same, and the name by which it is to ask the others leads to itself.
 #[test]
-fn a_founder_that_asks_itself_founds_nothing() {
+fn an_initial_member_that_asks_itself_forms_no_cluster() {
     let asking = |node, nodes| {
         let mut options = joining(node, nodes);
         if node == 1 {
@@ -160,7 +160,7 @@ fn a_founder_that_asks_itself_founds_nothing() {
     assert_eq!(cluster.id(), id);
 }
 
-fn lose_a_founder(cluster: &Cluster) {
+fn lose_an_initial_member(cluster: &Cluster) {
     cluster.await_starts(1);
     let id = cluster.id();
     cluster.client(|client| async move { client.acquainted(3).await });

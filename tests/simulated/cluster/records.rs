@@ -1,4 +1,4 @@
-//! Nodes that take the founding members from the service records of DNS, because nobody has counted them.
+//! Nodes that take the initial members from the service records of DNS, because nobody has counted them.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn counting(node: usize, nodes: usize) -> Options {
 
 fn reading(domain: &str, expected: u16, mut options: Options) -> Options {
     let method = Method::Dns { srv: domain.to_owned(), server: None };
-    let discovery = DiscoveryOptions { method, expected, founds: true };
+    let discovery = DiscoveryOptions { method, expected, forms_cluster: true };
     options.cluster.as_mut().expect("a member").discovery = Some(discovery);
     options
 }
@@ -42,13 +42,13 @@ fn show(cluster: &Cluster, readers: &[usize], named: &[usize]) {
     }
 }
 
-fn stays_unfounded(cluster: &Cluster, time: Duration) {
+fn stays_unformed(cluster: &Cluster, time: Duration) {
     cluster.sim.run_for(time);
     assert!(!cluster.serves());
 }
 
-fn is_founded_when_steady(cluster: &Cluster) {
-    stays_unfounded(cluster, STEADY);
+fn is_formed_when_steady(cluster: &Cluster) {
+    stays_unformed(cluster, STEADY);
     let steady = cluster.sim.now();
     cluster.await_starts(1);
     assert!(cluster.sim.now() - steady <= READY_LIMIT);
@@ -58,26 +58,26 @@ fn is_founded_when_steady(cluster: &Cluster) {
 const ALL: [usize; 6] = [1, 2, 3, 4, 5, 6];
 
 #[test]
-fn three_records_or_more_found_a_cluster_when_they_are_steady() {
+fn three_records_or_more_form_a_cluster_when_they_are_steady() {
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 4], counting);
     show(&cluster, &ALL, &[1, 2]);
-    stays_unfounded(&cluster, seconds(40));
+    stays_unformed(&cluster, seconds(40));
     for named in [&[1, 2, 3][..], &[1, 2, 3, 4], &[1, 2, 3]] {
         show(&cluster, &ALL, named);
-        stays_unfounded(&cluster, seconds(12));
+        stays_unformed(&cluster, seconds(12));
     }
     show(&cluster, &ALL, &[1, 2, 3, 4]);
-    is_founded_when_steady(&cluster);
+    is_formed_when_steady(&cluster);
 }
 
 #[test]
 fn a_silent_record_or_another_view_keeps_the_gate_closed() {
     let cluster = Cluster::with_options(2, &[Duration::ZERO; 4], counting);
     show(&cluster, &ALL, &[1, 2, 3, 4, 5]);
-    stays_unfounded(&cluster, seconds(30));
+    stays_unformed(&cluster, seconds(30));
     show(&cluster, &[1, 2, 3], &[1, 2, 3]);
     show(&cluster, &[4], &[2, 3, 4]);
-    stays_unfounded(&cluster, seconds(30));
+    stays_unformed(&cluster, seconds(30));
     // It has no record, and joins.
     show(&cluster, &[4], &[1, 2, 3]);
     cluster.await_starts(1);
@@ -88,41 +88,41 @@ fn a_silent_record_or_another_view_keeps_the_gate_closed() {
 fn a_node_that_restarts_or_cannot_read_the_records_waits_anew() {
     let cluster = Cluster::with_options(3, &[Duration::ZERO; 3], counting);
     show(&cluster, &ALL, &[1, 2, 3]);
-    stays_unfounded(&cluster, seconds(12));
+    stays_unformed(&cluster, seconds(12));
     cluster.crash(2, CrashKind::PowerCut);
     cluster.restart(2);
-    stays_unfounded(&cluster, seconds(8));
+    stays_unformed(&cluster, seconds(8));
     cluster.sim.set_services("_chronik-raft._tcp.view3", Err("SERVFAIL"));
-    stays_unfounded(&cluster, seconds(20));
+    stays_unformed(&cluster, seconds(20));
     show(&cluster, &[3], &[1, 2, 3]);
-    is_founded_when_steady(&cluster);
+    is_formed_when_steady(&cluster);
 }
 
 /// DNS that checks health shows each half only itself.
 #[test]
-fn two_halves_of_a_partitioned_network_found_nothing_when_their_records_shrink() {
+fn two_halves_of_a_partitioned_network_form_no_cluster_when_their_records_shrink() {
     let cluster = Cluster::with_options(4, &[Duration::ZERO; 6], counting);
     show(&cluster, &ALL, &ALL);
-    stays_unfounded(&cluster, seconds(5));
+    stays_unformed(&cluster, seconds(5));
     for (one, other) in (1..=3).flat_map(|one| (4..=6).map(move |other| (one, other))) {
         cluster.block(one, other);
         cluster.block(other, one);
     }
     ALL.chunks(3).for_each(|half| show(&cluster, half, half));
-    stays_unfounded(&cluster, seconds(30));
+    stays_unformed(&cluster, seconds(30));
     cluster.sim.heal_all();
-    stays_unfounded(&cluster, seconds(30));
+    stays_unformed(&cluster, seconds(30));
     show(&cluster, &ALL, &ALL);
-    is_founded_when_steady(&cluster);
+    is_formed_when_steady(&cluster);
 }
 
-/// A node loses power at some write of the founding, and the records grow meanwhile.
+/// A node loses power at some write of the formation, and the records grow meanwhile.
 #[test]
-fn a_crash_in_the_founding_and_new_records_lead_to_one_cluster() {
+fn a_crash_in_the_formation_and_new_records_lead_to_one_cluster() {
     for_seeds(9, |seed| {
         let cluster = Cluster::with_options(seed, &[Duration::ZERO; 4], counting);
         show(&cluster, &ALL, &[1, 2, 3]);
-        stays_unfounded(&cluster, seconds(12));
+        stays_unformed(&cluster, seconds(12));
         let node = 1 + seed as usize % 3;
         let operation = cluster.disk(node).operations() + 1 + seed / 3 % 8 * 5;
         cluster.sim.crash_at_disk_operation(cluster.node(node), operation, CrashKind::PowerCut);
@@ -150,13 +150,13 @@ fn nodes_that_are_added_to_the_records_join() {
 }
 
 #[test]
-fn nodes_with_and_without_an_expected_number_found_together_under_the_port_name_raft() {
+fn nodes_with_and_without_an_expected_number_form_a_cluster_together_under_the_port_name_raft() {
     let mixed =
         |node, nodes| reading("test", if node == 2 { 0 } else { 3 }, discovering(node, nodes));
     let cluster = Cluster::with_options(6, &[Duration::ZERO; 3], mixed);
     cluster.sim.set_services("_chronik-raft._tcp.test", Err("REFUSED"));
     publish(&cluster, "_raft._tcp.test", (1..=3).map(|node| format!("broker{node}")));
-    is_founded_when_steady(&cluster);
+    is_formed_when_steady(&cluster);
 }
 
 #[test]
@@ -165,12 +165,12 @@ fn the_port_name_chronik_raft_comes_first() {
     publish(&cluster, "_raft._tcp.view1", ["elsewhere".to_owned()].into_iter());
     cluster.sim.run_for(seconds(5));
     show(&cluster, &ALL, &[1, 2, 3]);
-    is_founded_when_steady(&cluster);
+    is_formed_when_steady(&cluster);
 }
 
 /// A StatefulSet has six pods while the first three have no address.
 #[test]
-fn pods_that_are_added_found_nothing() {
+fn pods_that_are_added_form_no_cluster() {
     let pod = |node: usize| format!("chronik-{}.chronik.svc", node + 2);
     let pods = move |node, _| {
         let mut options = reading("chronik.svc", 0, discovering(node + 3, 6));
@@ -180,5 +180,5 @@ fn pods_that_are_added_found_nothing() {
     let cluster = Cluster::with_options(8, &[Duration::ZERO; 3], pods);
     (1..=3).for_each(|node| cluster.sim.set_name(&pod(node), Some(cluster.node(node))));
     publish(&cluster, "_chronik-raft._tcp.chronik.svc", (1..=3).map(pod));
-    stays_unfounded(&cluster, seconds(40));
+    stays_unformed(&cluster, seconds(40));
 }

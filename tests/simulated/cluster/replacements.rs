@@ -1,4 +1,4 @@
-//! Clusters whose nodes are no longer those that have founded them: some have joined, or have replaced others.
+//! Clusters whose nodes are no longer those that have formed them: some have joined, or have replaced others.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -49,9 +49,9 @@ fn listed_or_joining(node: usize, nodes: usize) -> Options {
     }
 }
 
-/// The founders that are left refuse the empty ones. If none is left, the nodes that have joined call them.
+/// The initial members that are left refuse the empty ones. If none is left, the nodes that have joined call them.
 #[test]
-fn founders_without_their_disks_found_nothing_while_a_member_runs() {
+fn initial_members_without_their_disks_form_no_cluster_while_a_member_runs() {
     for lost in [&[2, 3][..], &[1, 2, 3]] {
         let cluster = Cluster::with_options(2, &[Duration::ZERO; 5], listed_or_joining);
         cluster.await_starts(1);
@@ -70,14 +70,14 @@ fn founders_without_their_disks_found_nothing_while_a_member_runs() {
     }
 }
 
-/// The new replicas must not count the lost ones as voters, whether the survivor was a founder or had joined.
+/// The new replicas must not count the lost ones as voters, whether the survivor was an initial member or had joined.
 #[test]
 fn a_cluster_that_was_rebuilt_from_one_node_survives_its_failure() {
     let ways: [fn(usize, usize) -> Options; 2] = [listed_or_joining, joining];
-    for founded in ways {
+    for way in ways {
         let later = 40 * SECOND;
         let times = [Duration::ZERO, Duration::ZERO, Duration::ZERO, later, later];
-        let cluster = Cluster::with_options(3, &times, founded);
+        let cluster = Cluster::with_options(3, &times, way);
         (1..=3).for_each(|node| cluster.await_start_of(node, 1));
         cluster.client(|client| async move {
             client.acquainted(3).await;

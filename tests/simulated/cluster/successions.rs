@@ -25,7 +25,7 @@ const KAFKA_STORAGE_ERROR: i16 = 56;
 type Scenario = fn(u64, Option<Mutation>);
 
 /// Three brokers and an empty topic of one partition with three replicas. Node 1 leads it.
-fn founded(seed: u64, mutation: Option<Mutation>) -> Cluster {
+fn formed_cluster(seed: u64, mutation: Option<Mutation>) -> Cluster {
     let cluster = Cluster::new(seed, 3);
     if let Some(mutation) = mutation {
         cluster.sim.mutate(mutation);
@@ -50,7 +50,7 @@ pub async fn send(client: &ClusterClient, node: usize, sequence: i32) -> i16 {
 /// A leader that is isolated takes a batch that nobody else gets. Its successor has the batch replaced by others. When
 /// the first node leads again, the producer sends that batch once more: it is new, although the node has seen it.
 fn retried_at_an_old_leader(seed: u64, mutation: Option<Mutation>) {
-    let cluster = founded(seed, mutation);
+    let cluster = formed_cluster(seed, mutation);
     cluster.client(|client| async move { assert_eq!(send(&client, 1, 0).await, 0) });
     cluster.isolate(1);
     cluster.client(|client| async move {
@@ -77,7 +77,7 @@ fn retried_at_an_old_leader(seed: u64, mutation: Option<Mutation>) {
 /// A leader dies when its client knows that a record is committed, and no other node does. Its successor has that
 /// record and must count it before it takes another one.
 fn written_after_a_death(seed: u64, mutation: Option<Mutation>) {
-    let cluster = founded(seed, mutation);
+    let cluster = formed_cluster(seed, mutation);
     let slow_by_ns = Duration::from_millis(50).as_nanos() as u64;
     for node in [2, 3] {
         cluster.disk(node).set_faults(DiskFaults { slow_by_ns, ..DiskFaults::default() });
@@ -112,7 +112,7 @@ async fn write_long(client: &ClusterClient, node: usize, word: &str) -> bool {
 /// A leader that is isolated has a long batch in its segment that nobody else gets. Its successor's batch belongs in the
 /// same place, and the power fails as soon as it is there. The log must not point to that place any more.
 fn power_lost_when_a_place_changes(seed: u64, mutation: Option<Mutation>) {
-    let cluster = founded(seed, mutation);
+    let cluster = formed_cluster(seed, mutation);
     cluster.client(|client| async move {
         // The first long batch finds no space in the segment.
         assert!(write_long(&client, 1, "first ").await);

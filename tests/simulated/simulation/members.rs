@@ -43,7 +43,7 @@ struct Member {
     shard: Shard,
     history: Shared,
     id: StrBytes,
-    founded: bool,
+    has_created_group: bool,
 }
 
 /// What a member was assigned.
@@ -53,8 +53,12 @@ struct Membership {
 }
 
 pub async fn run(shard: Shard, address: SocketAddr, history: Shared) {
-    let mut member =
-        Member { shard: shard.clone(), history: history.clone(), id: "".into(), founded: false };
+    let mut member = Member {
+        shard: shard.clone(),
+        history: history.clone(),
+        id: "".into(),
+        has_created_group: false,
+    };
     loop {
         let mut client = wire::connect(&shard, address).await;
         match member.session(&mut client).await {
@@ -75,7 +79,7 @@ impl Member {
         if client.find_coordinator(GROUP).await? != NO_ERROR {
             return Err(Broken);
         }
-        self.found(client).await?;
+        self.create_group(client).await?;
         loop {
             if self.history.borrow().finish {
                 return self.leave(client).await;
@@ -94,8 +98,8 @@ impl Member {
 
     /// Gives the group an offset once: a group without one is forgotten when its last member has
     /// gone, and would begin again with generation 1.
-    async fn found(&mut self, client: &mut Connection) -> Result<(), Broken> {
-        if self.founded {
+    async fn create_group(&mut self, client: &mut Connection) -> Result<(), Broken> {
+        if self.has_created_group {
             return Ok(());
         }
         let number = {
@@ -110,7 +114,7 @@ impl Member {
             UNKNOWN_MEMBER => self.history.borrow_mut().offsets.refused(GROUP, 0, number),
             code => return self.refused("first commit", code),
         }
-        self.founded = true;
+        self.has_created_group = true;
         Ok(())
     }
 

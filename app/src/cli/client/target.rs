@@ -18,7 +18,7 @@ use crate::input::{path, word};
 const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
 pub(crate) const KAFKA_PORT: u16 = 9092;
 
-/// It is not `CHRONIK_BOOTSTRAP`, which belongs to the broker's own option `bootstrap` for founding a cluster.
+/// It is not `CHRONIK_BOOTSTRAP`, which belongs to the broker's own option `bootstrap` for forming a cluster.
 const BROKERS_VARIABLE: &str = "CHRONIK_BOOTSTRAP_SERVER";
 pub(crate) const FILE_VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
 const PROFILE_VARIABLE: &str = "CHRONIK_PROFILE";

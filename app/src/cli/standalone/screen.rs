@@ -39,7 +39,7 @@ pub(crate) struct Screen {
     pub backup: Option<String>,
     /// `None`: the node stands alone.
     pub raft_port: Option<u16>,
-    /// The service records give the number of founding members.
+    /// The service records give the number of initial members.
     pub counts_records: bool,
     /// Empty unless `listeners` is set.
     pub listeners: String,
@@ -69,7 +69,7 @@ impl Screen {
         let mut line = |name: &str, text: String| {
             let _ = writeln!(out, "  {name:<11} {text}");
         };
-        let new = if ready.newly_founded { ", new" } else { "" };
+        let new = if ready.newly_formed { ", new" } else { "" };
         line("node", format!("{}, cluster {}{new}", ready.node_id, ready.cluster_id));
         if let Some(id) = &ready.id_to_pin {
             line("cluster id", format!("set cluster_id = \"{id}\" on every node, so that an empty disk never bootstraps a second cluster"));

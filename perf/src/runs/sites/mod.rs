@@ -1,6 +1,6 @@
 //! A cluster with one node in each of three sites, between which links delay every packet.
 //!
-//! Ours is founded by gossip and prefers its leaders in fra, then in ams. Apache Kafka has the same
+//! Ours is formed by gossip and prefers its leaders in fra, then in ams. Apache Kafka has the same
 //! racks, links and socket buffers. Nodes and sites have the same numbers. `check` tests ours, and
 //! `rows/sites.rs` measures both.
 

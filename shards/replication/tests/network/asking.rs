@@ -9,13 +9,13 @@ use chronik_replication::{
 use rt::sim::{SimOptions, Simulation};
 use rt::{ListenOptions, Shard};
 
-use crate::support::{bind, identity, Founder, Lines};
+use crate::support::{bind, identity, InitialMember, Lines};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 fn start(shard: &Shard, identity: Identity) -> Network {
-    let founder = Rc::new(Founder(identity.clone()));
-    Network::start(shard, Config::new(identity, bind()), founder).expect("a port")
+    let initial_member = Rc::new(InitialMember(identity.clone()));
+    Network::start(shard, Config::new(identity, bind()), initial_member).expect("a port")
 }
 
 /// Nodes that know nothing but addresses find out who is there.

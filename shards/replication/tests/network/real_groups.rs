@@ -20,7 +20,7 @@ use wal::{
     shard_of, Flush, GroupId, Identity, Index, NodeId, Owner, ReplicaId, Term, Wal, WalOptions,
 };
 
-use crate::support::{bind, identity, node_of, peer, replica, Founder, CLUSTER};
+use crate::support::{bind, identity, node_of, peer, replica, InitialMember, CLUSTER};
 
 const GROUPS: u64 = 3;
 const SHARDS: [u16; 3] = [2, 2, 3];
@@ -122,8 +122,8 @@ fn log_options() -> WalOptions {
 
 /// One shard of a node: what the broker does, in short.
 async fn run(shard: Shard, node: i32, model: Rc<RefCell<Model>>) {
-    let founder = Rc::new(Founder(identity(node)));
-    let network = Network::start(&shard, Config::new(identity(node), bind()), founder);
+    let initial_member = Rc::new(InitialMember(identity(node)));
+    let network = Network::start(&shard, Config::new(identity(node), bind()), initial_member);
     let network = network.expect("a port");
     let dir = shard.create_dir(format!("/data/{}", shard.id())).await.expect("the folder");
     let log = Identity { node: [node as u8; 16], shard: shard.id(), generation: 1 };

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_replication::{
-    ClusterId, Config, Founding, Handlers, Handshake, Identity, LocalFuture, Network, NodeUuid,
+    ClusterId, Config, Formation, Handlers, Handshake, Identity, LocalFuture, Network, NodeUuid,
     Peer, PeerChange, PeerEvent, RaftGroups,
 };
 use raft::driver::{Outgoing, OutgoingPayload};
@@ -184,9 +184,9 @@ impl Handlers for ShardRecorder {
 }
 
 /// Responds with its own name, and the request.
-pub struct Founder(pub Identity);
+pub struct InitialMember(pub Identity);
 
-impl Founding for Founder {
+impl Formation for InitialMember {
     fn respond(&self, from: &Identity, _: Handshake, request: Bytes) -> LocalFuture<Option<Bytes>> {
         let response = format!("{} to {}: {request:?}", self.0.node, from.node);
         let is_refused = request == "?"[..];
@@ -223,7 +223,7 @@ pub fn join(shard: &Shard, node: i32, peers: &[i32], record: &Record) -> Network
 pub fn join_with(shard: &Shard, config: Config, peers: &[i32], record: &Record) -> Network {
     let (identity, node) = (config.identity.clone(), config.identity.node.0);
     let cluster = identity.cluster.unwrap_or(CLUSTER);
-    let network = Network::start(shard, config, Rc::new(Founder(identity))).expect("a port");
+    let network = Network::start(shard, config, Rc::new(InitialMember(identity))).expect("a port");
     let recorder = Rc::new(ShardRecorder { node, shard: shard.clone(), record: Rc::clone(record) });
     network.serve(cluster, Rc::clone(&recorder) as Rc<dyn RaftGroups>, recorder);
     if shard.id() == ShardId(0) {

@@ -47,7 +47,10 @@ impl Cluster {
         let mut state = State::new();
         let cluster_id = Uuid::from_u128(7);
         state
-            .apply(Command::Found { cluster_id, feature_level: FEATURE_LEVEL, members: vec![] }, 0)
+            .apply(
+                Command::FormCluster { cluster_id, feature_level: FEATURE_LEVEL, members: vec![] },
+                0,
+            )
             .unwrap();
         for node in 1..=nodes {
             let endpoint = Endpoint { name: "PLAINTEXT".into(), host: "h".into(), port: 9092 };

@@ -139,7 +139,7 @@ fn member_step(
     now: &ConfState,
     is_alive: &dyn Fn(ReplicaId) -> bool,
 ) -> Option<Vec<MembershipStep>> {
-    if !image.is_founded() {
+    if !image.is_formed() {
         return Some(Vec::new());
     }
     let staying = |member: &&Member| !draining::is_done(image, member.node);

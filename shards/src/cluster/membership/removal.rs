@@ -11,7 +11,7 @@ pub async fn has_member(broker: &Broker, node: Uuid) -> Option<bool> {
     let decided = broker.groups().read_index(META_GROUP).await.ok()?;
     let (controller, image) = (broker.controller(), broker.controller().image());
     // Older metadata could lack a node that has just been admitted.
-    if !controller.has_applied(decided) || !image.is_founded() {
+    if !controller.has_applied(decided) || !image.is_formed() {
         return None;
     }
     let is_member = image.members().any(|member| member.uuid == node);

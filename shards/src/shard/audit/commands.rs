@@ -45,7 +45,7 @@ pub(super) fn events(command: &Command, image: &Image) -> Vec<Option<Event>> {
         Command::AlterConfigs { resources } => {
             return resources.iter().map(|it| of_configs(it, image)).collect()
         }
-        Command::Found { members, .. } => {
+        Command::FormCluster { members, .. } => {
             let nodes = Vec::from_iter(members.iter().map(|it| it.node.0));
             Event::new("BootstrapCluster").with(json!({ "node_ids": nodes }))
         }

@@ -49,7 +49,7 @@ fn samples() -> Vec<(Command, &'static str)> {
     let mirrors = LinkStep::Create { link: "l".into(), sources: vec![], creation: creates.clone() };
     vec![
         (
-            Command::Found { cluster_id: node_uuid, feature_level: 1, members: vec![] },
+            Command::FormCluster { cluster_id: node_uuid, feature_level: 1, members: vec![] },
             "BootstrapCluster",
         ),
         (registration(), "RegisterBroker"),

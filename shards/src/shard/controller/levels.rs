@@ -170,7 +170,8 @@ pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<Command, Su
         Command::SetFormatLevel { level } if level > image.format_level() => {
             Box::pin(require_support(broker, level)).await?;
         }
-        Command::Found { feature_level: asked, .. } | Command::SetFeatureLevel { level: asked }
+        Command::FormCluster { feature_level: asked, .. }
+        | Command::SetFeatureLevel { level: asked }
             if asked > FEATURE_LEVEL =>
         {
             let current = image.feature_level();

@@ -26,7 +26,7 @@ pub(crate) async fn open(
     (data, options): (&Dir, &Options),
     replica: Option<RecoveredReplica>,
     nodes: &Nodes,
-    founded: bool,
+    is_formed: bool,
 ) -> Result<(Controller, Option<CorruptReplica>), StartError> {
     let may_rebuild = rebuild::is_enabled(groups.shard(), options)
         && replica.iter().flat_map(|it| &it.corrupt).all(rebuild::is_disk_corruption);
@@ -34,7 +34,7 @@ pub(crate) async fn open(
     // the broker may not access are intact.
     let stops = [ErrorKind::NotFound, ErrorKind::PermissionDenied];
     let stops = |error: &ControllerError| matches!(error, ControllerError::Io(error) if stops.contains(&error.kind()));
-    let reason = match open_intact(groups, data, replica.as_ref(), nodes, founded).await {
+    let reason = match open_intact(groups, data, replica.as_ref(), nodes, is_formed).await {
         Ok(controller) => return Ok((controller, None)),
         Err(StartError::MetadataCorrupt { corruption, .. }) if may_rebuild => corruption,
         Err(StartError::Metadata(error)) if may_rebuild && !stops(&error) => error.to_string(),
@@ -75,7 +75,7 @@ async fn open_intact(
     data: &Dir,
     replica: Option<&RecoveredReplica>,
     nodes: &Nodes,
-    founded: bool,
+    is_formed: bool,
 ) -> Result<Controller, StartError> {
     let (owner, voters) = nodes.metadata_replicas();
     let corruption = replica.and_then(|replica| replica.corrupt.as_ref());
@@ -93,12 +93,12 @@ async fn open_intact(
                 return Err(StartError::metadata_corrupt(&fence, nodes));
             }
         }
-        None if founded => return Err(StartError::MetadataMissing),
+        None if is_formed => return Err(StartError::MetadataMissing),
         None => {
             let machine = controller.machine();
             let created = groups.create(owner, &voters, FIRST_INDEX, FIRST_TERM, machine);
             created.map_err(log)?;
-            // The founders know that there is no leader yet; a node that joins is no voter.
+            // The initial members know that there is no leader yet; a node that joins is no voter.
             let place = voters.iter().position(|voter| *voter == owner.replica);
             if let Some(before) = place.filter(|_| voters.len() > 1) {
                 groups.campaign_after(owner.group, leaderships::campaign_ticks(before));

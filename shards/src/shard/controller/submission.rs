@@ -158,7 +158,7 @@ fn needs_trust(command: &Command) -> bool {
         Command::AdmitNode { .. }
         | Command::StandBy { step: StandByStep::Admit, .. }
         | Command::Policy(_) => true,
-        Command::Found { .. }
+        Command::FormCluster { .. }
         | Command::RegisterBroker { .. }
         | Command::UnregisterBroker { .. }
         | Command::CreateTopics { .. }

@@ -70,7 +70,7 @@ impl Broker {
         let max_bytes = self.batch_max_bytes();
         self.groups().limit_proposals(max_bytes);
         self.groups().limit_controls(limits.lowest_bytes().unwrap_or(u64::MAX));
-        let is_lowered = max_bytes < FRAME_MAX_BYTES.into() && image.is_founded();
+        let is_lowered = max_bytes < FRAME_MAX_BYTES.into() && image.is_formed();
         if !is_lowered || self.shard().id() != META_SHARD || limits.warned_of.get() == max_bytes {
             return;
         }

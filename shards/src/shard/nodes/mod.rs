@@ -51,8 +51,8 @@ pub struct Membership {
     pub peers: Vec<Peer>,
     /// The nodes that this one was told of when it joined. They count until it has the metadata.
     pub told: Vec<Peer>,
-    /// The founding members, equal on every node: `__meta` began with their replicas as voters.
-    pub founders: Vec<Member>,
+    /// The initial members, equal on every node: `__meta` began with their replicas as voters.
+    pub initial_members: Vec<Member>,
     /// This node's replica of `__meta`.
     pub replica: ReplicaId,
     /// Who takes an operator's orders about the cluster. On shard 0 only.
@@ -72,10 +72,10 @@ impl Membership {
         // Another node may present itself with the id of a member.
         let is_member = |peer: &&Peer| match image.member(peer.node) {
             Some(member) => peer.uuid == Some(NodeUuid(member.uuid.into_bytes())),
-            None => !image.is_founded(),
+            None => !image.is_formed(),
         };
         let found = found.iter().filter(is_member).map(|peer| Peer { uuid: None, ..peer.clone() });
-        let told = self.told.iter().filter(|_| !image.is_founded()).cloned();
+        let told = self.told.iter().filter(|_| !image.is_formed()).cloned();
         // The strongest come last.
         let peers = told.chain(registered).chain(found).chain(self.peers.iter().cloned());
         let peers: BTreeMap<NodeId, Peer> = peers.map(|peer| (peer.node, peer)).collect();
@@ -104,8 +104,8 @@ pub fn replacement(node: NodeId) -> String {
     )
 }
 
-/// The replica of `__meta` that a founding member of a cluster has.
-pub fn founding_replica(node: NodeId) -> ReplicaId {
+/// The replica of `__meta` that an initial member of a cluster has.
+pub fn initial_replica(node: NodeId) -> ReplicaId {
     let number = u64::try_from(node.0).expect("node ids are not negative");
     ReplicaId(number + 1)
 }
@@ -164,7 +164,7 @@ struct Inner {
     kept: RefCell<BTreeMap<GroupId, Instant>>,
     /// Where nodes have been found that are not listed, with their UUIDs. On shard 0.
     found: RefCell<Vec<Peer>>,
-    /// Listed nodes that have replaced a founder, and have said that they are elsewhere. On shard 0.
+    /// Listed nodes that have replaced an initial member, and have said that they are elsewhere. On shard 0.
     moved: RefCell<BTreeMap<NodeId, String>>,
     /// A node is back that does not know what this one leads.
     unaware: Notify,
@@ -275,15 +275,19 @@ impl Nodes {
         let Some(membership) = &self.inner.membership else {
             return (META_OWNER, vec![META_OWNER.replica]);
         };
-        let voters = membership.founders.iter().map(|founder| founder.replica).collect();
+        let voters = membership
+            .initial_members
+            .iter()
+            .map(|initial_member| initial_member.replica)
+            .collect();
         (Owner { group: META_GROUP, replica: membership.replica }, voters)
     }
 
     /// The node that has a replica, as far as `image` says.
     pub fn node_of(&self, image: &Image, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
         if group == META_GROUP {
-            let founders = self.inner.membership.iter().flat_map(|it| &it.founders);
-            let mut members = founders.chain(image.members());
+            let initial_members = self.inner.membership.iter().flat_map(|it| &it.initial_members);
+            let mut members = initial_members.chain(image.members());
             let member = members.find(|member| member.replica == replica).map(|it| it.node);
             let heard = self.inner.heard.borrow();
             let heard =

@@ -1,4 +1,4 @@
-//! What an operator can order a node to do about its cluster. The founding of clusters is no concern of this crate: it
+//! What an operator can order a node to do about its cluster. Cluster formation is no concern of this crate: it
 //! implements [`Orders`].
 
 use net::LocalFuture;
@@ -8,7 +8,7 @@ pub type Outcome = Result<String, String>;
 
 /// Takes an operator's orders. On shard 0.
 pub trait Orders {
-    /// Found a cluster with the nodes that this one knows.
+    /// Form a cluster with the nodes that this one knows.
     fn init(&self) -> LocalFuture<Outcome>;
 
     /// Join the cluster of the node at this Raft address, or have that node join this one's.

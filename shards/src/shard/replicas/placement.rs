@@ -132,7 +132,7 @@ impl Broker {
             return;
         }
         let (storage, image) = (self.partition_table().storage(), self.image());
-        if !image.is_founded() {
+        if !image.is_formed() {
             return;
         }
         for data in self.directories().iter() {

@@ -72,7 +72,7 @@ pub(crate) async fn watch(broker: Broker) {
     let mut lagged_at = broker.shard().now();
     while broker.shard().now().saturating_since(lagged_at) < settled_after {
         broker.shard().sleep(INTERVAL).await;
-        if !broker.image().is_founded() || lags(&broker).await {
+        if !broker.image().is_formed() || lags(&broker).await {
             lagged_at = broker.shard().now();
         }
     }

@@ -1,4 +1,4 @@
-//! A cluster is founded, grows and shrinks by the `cluster` commands alone.
+//! A cluster is formed, grows and shrinks by the `cluster` commands alone.
 
 use serde_json::{json, Value};
 

@@ -73,7 +73,7 @@ impl Site {
 /// The restore suffers faults too, and the cluster that it gives is lost again.
 fn lose_everything(seed: u64) -> Result<usize, String> {
     let history = Duration::from_secs(if seed.is_multiple_of(2) { 6 } else { 3600 });
-    let old = Plan { history, ..Plan::new(seed, if seed % 5 == 4 { 1 } else { 3 }, None) }.found();
+    let old = Plan { history, ..Plan::new(seed, if seed % 5 == 4 { 1 } else { 3 }, None) }.form();
     old.stage.cluster.client(create_topics);
     old.await_backup()?;
     let first = newest(&old.bucket);
@@ -118,7 +118,7 @@ fn a_cluster_comes_back_from_its_bucket() {
 
 /// On a slow network, the nodes take the steps of a cluster snapshot at different times.
 fn check_every_restore_point(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let old = Plan::new(seed, 3, mutation).found();
+    let old = Plan::new(seed, 3, mutation).form();
     old.stage.cluster.client(create_topics);
     let work = old.begin_work();
     old.stage.cluster.sim.run_until(|_| work.0.borrow().confirmed().count() > 5, LIMIT);
@@ -161,7 +161,7 @@ async fn write_and_commit(client: ClusterClient) {
 
 /// A node that stands still now and then keeps the steps of a cluster snapshot apart.
 fn commit_beyond_the_end(seed: u64) -> Result<(), String> {
-    let old = Plan::new(seed, 3, None).found();
+    let old = Plan::new(seed, 3, None).form();
     let busy = old.ask(|client| async move {
         assert_eq!(client.create(1, "spread", 1, 1).await, 0);
         [client.leaders(1, "spread").await[0], client.coordinator(1, "g").await]
@@ -227,7 +227,7 @@ fn check_keys(site: &Site) -> Result<(), String> {
 
 /// A table whose first keys are in a remote segment, and are too few for a remote rewrite when they are deleted.
 fn with_table(seed: u64, mutation: Option<Mutation>) -> Result<Site, String> {
-    let site = Plan::new(seed, 1, mutation).found();
+    let site = Plan::new(seed, 1, mutation).form();
     site.stage.cluster.client(create_topics);
     write_rows(&site, 0..10, Some("old"));
     site.wait(12);
@@ -292,7 +292,7 @@ fn a_restored_topic_can_be_excluded_and_included_again() {
         let records = site.ask(|client| async move { client.whole_topic(1, "spread").await });
         Vec::from_iter(records.into_iter().map(|(offset, _)| offset))
     };
-    let first = Plan::new(1, 1, None).found();
+    let first = Plan::new(1, 1, None).form();
     first.write_one();
     write(&first, ".".repeat(5_000));
     // Only remote segments stay in the bucket.

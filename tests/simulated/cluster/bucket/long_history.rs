@@ -8,7 +8,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 #[test]
 fn nodes_that_have_waited_for_a_restore_keep_the_old_history() {
-    let old = Plan { history: 30 * 24 * HOUR, ..Plan::new(1, 1, None) }.found();
+    let old = Plan { history: 30 * 24 * HOUR, ..Plan::new(1, 1, None) }.form();
     old.wait(70);
     old.await_backup().unwrap();
     // With a long interval, the default history needs few restore points.

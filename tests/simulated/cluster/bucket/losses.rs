@@ -123,7 +123,7 @@ fn only_the_end_of_tiered_storage_deletes_remote_records() {
 
 #[test]
 fn a_corrupt_restore_point_costs_only_its_own_records_and_needs_consent() {
-    let old = Plan::new(1, 1, None).found();
+    let old = Plan::new(1, 1, None).form();
     old.write_for_restore_points(2);
     let packs = old.keys_in("packs/");
     old.write_for_restore_points(3);
@@ -144,7 +144,7 @@ fn a_corrupt_restore_point_costs_only_its_own_records_and_needs_consent() {
 
 #[test]
 fn an_undelete_offers_the_inconsistent_restore_point_that_has_more() {
-    let site = Plan::new(1, 3, None).found();
+    let site = Plan::new(1, 3, None).form();
     site.ask(|client| async move {
         for topic in ["spread", "scratch"] {
             assert_eq!(client.create(1, topic, 1, 1).await, 0);
@@ -172,7 +172,7 @@ fn an_undelete_offers_the_inconsistent_restore_point_that_has_more() {
 
 #[test]
 fn a_time_finds_its_restore_point_after_the_clock_was_wrong() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     site.write_one();
     let (sim, node) = (&site.stage.cluster.sim, site.stage.cluster.node(1));
     for (offset_ms, seconds) in [(0, 5), (3 * DAY_MS, 25), (0, 4), (-3 * DAY_MS, 9), (0, 3)] {
@@ -195,7 +195,7 @@ fn a_time_finds_its_restore_point_after_the_clock_was_wrong() {
 
 #[test]
 fn a_restore_names_what_the_default_retention_would_delete() {
-    let mut old = Plan::new(1, 1, None).found();
+    let mut old = Plan::new(1, 1, None).form();
     old.ask(|client| async move {
         client.create(1, "spread", 1, 1).await;
         let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"record"));
@@ -236,7 +236,7 @@ fn the_copy_of_the_newest_restore_point_keeps_its_tiered_records() {
 
 #[test]
 fn a_lost_first_restore_point_does_not_stop_the_backup() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     site.write_for_restore_points(1);
     site.while_stopped(|| site.lose_restore_point(1));
     assert_eq!(site.restored_whole().unwrap().write_one(), 1);
@@ -260,7 +260,7 @@ fn a_lost_claim_does_not_bring_undone_records_back() {
 
 #[test]
 fn a_restore_names_the_topics_that_only_a_lost_claim_had() {
-    let old = Plan::new(1, 1, None).found();
+    let old = Plan::new(1, 1, None).form();
     old.write_for_restore_points(1);
     let site = old.restored_whole().unwrap();
     site.await_backup().unwrap();
@@ -305,7 +305,7 @@ fn a_loss_that_a_consumer_meets_is_reported_before_the_next_scrub() {
 /// The application commits the end of each acknowledged record, at a coordinator with a fast disk.
 #[test]
 fn a_restore_point_has_what_a_stalled_leader_has_acknowledged_before_its_committed_offsets() {
-    let site = Plan::new(1, 3, None).found();
+    let site = Plan::new(1, 3, None).form();
     let (coordinator, leader, partition) = site.ask(|client| async move {
         assert_eq!(client.create(1, "spread", 3, 3).await, 0);
         let coordinator = client.coordinator(1, "g").await;

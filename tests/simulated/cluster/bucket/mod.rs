@@ -124,7 +124,7 @@ impl Plan {
     }
 
     /// Returns when the nodes serve clients, and have the format level for a bucket.
-    fn found(self) -> Site {
+    fn form(self) -> Site {
         let site = self.start(&Bucket::default());
         site.ask(move |client| async move { client.acquainted(self.nodes).await });
         site.wait(3);

@@ -19,7 +19,7 @@ impl Site {
 
 fn lose_the_newest_ids(mutation: Option<Mutation>) -> Result<(), String> {
     let (site, book) =
-        (Plan { has_registry: true, ..Plan::new(1, 3, mutation) }.found(), Book::default());
+        (Plan { has_registry: true, ..Plan::new(1, 3, mutation) }.form(), Book::default());
     site.register(&book, 3)?;
     site.await_backup()?;
     let restore_point = *consistent_restore_points(&site.bucket).last().unwrap();
@@ -39,7 +39,7 @@ fn a_restored_registry_has_its_schemas_and_gives_no_lost_id_again() {
 /// The node with the records hears of each cluster snapshot much later than the others.
 #[test]
 fn every_record_of_a_restore_point_has_its_schema() {
-    let site = Plan { has_registry: true, ..Plan::new(2, 3, None) }.found();
+    let site = Plan { has_registry: true, ..Plan::new(2, 3, None) }.form();
     let book = Book::default();
     site.register(&book, 1).unwrap();
     let (near, far) = site.ask(|client| async move {
@@ -81,7 +81,7 @@ fn every_record_of_a_restore_point_has_its_schema() {
 
 #[test]
 fn a_restored_topic_has_what_it_once_accepted_and_validates_again() {
-    let site = Plan { has_registry: true, ..Plan::new(3, 3, None) }.found();
+    let site = Plan { has_registry: true, ..Plan::new(3, 3, None) }.form();
     let id = site.ask(|client| async move {
         let leader = client.create_with("events", 3, &[]).await;
         assert_eq!(client.produce(leader, "events", 0, "plain").await.0, 0);

@@ -35,7 +35,7 @@ impl Site {
 #[test]
 fn finished_uploads_count_although_the_store_throttles() {
     for partitions in [1, 100] {
-        let site = Plan::new(1, 1, None).found();
+        let site = Plan::new(1, 1, None).form();
         site.set_isolated(true);
         site.write_at(partitions, 200_000, 1);
         let throttle = Some((50_000, Duration::from_secs(20)));
@@ -58,7 +58,7 @@ fn finished_uploads_count_although_the_store_throttles() {
 /// Four objects of the full size would take a minute.
 #[test]
 fn the_first_objects_on_a_slow_link_are_small() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     site.set_isolated(true);
     site.write_at(1, 100_000, 1);
     site.bucket.set_faults(BucketFaults { upload_bytes_per_s: 400, ..Default::default() });
@@ -69,7 +69,7 @@ fn the_first_objects_on_a_slow_link_are_small() {
 
 #[test]
 fn a_slow_upload_is_not_abandoned_and_a_stalled_one_is() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     site.write_at(1, 1_000, 1);
     site.await_backup().unwrap();
     site.bucket.set_faults(BucketFaults { upload_bytes_per_s: 1_000, ..Default::default() });
@@ -85,7 +85,7 @@ fn a_slow_upload_is_not_abandoned_and_a_stalled_one_is() {
 
 #[test]
 fn a_listing_goes_on_after_a_failed_page() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     site.write_one();
     site.wait(60);
     site.while_stopped(|| {
@@ -96,7 +96,7 @@ fn a_listing_goes_on_after_a_failed_page() {
 
 #[test]
 fn a_backlog_shrinks_on_a_link_that_is_a_fifth_faster_than_the_producers() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     site.set_isolated(true);
     site.write_at(2, 50_000, 12);
     site.bucket.set_faults(BucketFaults { upload_bytes_per_s: 60_000, ..Default::default() });
@@ -110,7 +110,7 @@ fn a_backlog_shrinks_on_a_link_that_is_a_fifth_faster_than_the_producers() {
 /// The command waits 70 seconds for the plan.
 #[test]
 fn a_restore_is_planned_in_time_on_a_distant_store() {
-    let old = Plan::new(1, 1, None).found();
+    let old = Plan::new(1, 1, None).form();
     old.write_one();
     while newest(&old.bucket) < 56 {
         old.wait(1);

@@ -27,7 +27,7 @@ impl Site {
 #[test]
 fn an_old_cluster_that_goes_on_changes_nothing_after_a_take_over() {
     let plan = Plan { history: Duration::from_secs(6), ..Plan::new(1, 1, None) };
-    let old = plan.found();
+    let old = plan.form();
     old.write_one();
     old.await_backup().unwrap();
     let before = old.bucket.objects();
@@ -70,7 +70,7 @@ fn a_store_that_ignores_conditions_gets_no_restore_point() {
 
 #[test]
 fn the_backup_goes_on_when_the_credentials_are_renewed() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     site.bucket.set_faults(BucketFaults { has_expired_credentials: true, ..Default::default() });
     site.await_status("ExpiredToken");
     site.write_one();
@@ -81,7 +81,7 @@ fn the_backup_goes_on_when_the_credentials_are_renewed() {
 
 #[test]
 fn no_backup_begins_in_the_place_of_one_that_has_gone() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     site.write_one();
     site.await_backup().unwrap();
     // A restore point that is being written would arrive after the deletion.
@@ -102,7 +102,7 @@ fn no_backup_begins_in_the_place_of_one_that_has_gone() {
 
 #[test]
 fn a_request_that_is_lost_at_a_start_delays_the_backup_only_briefly() {
-    let site = Plan::new(1, 1, None).found();
+    let site = Plan::new(1, 1, None).form();
     let (sim, node) = (&site.stage.cluster.sim, site.stage.cluster.node(1));
     site.set_isolated(true);
     sim.crash(node, CrashKind::Kill);
@@ -145,7 +145,7 @@ fn a_copy_of_the_cluster_never_changes_what_the_original_serves() {
 
 #[test]
 fn a_cluster_whose_uploads_crawl_is_not_taken_for_stopped() {
-    let production = Plan::new(1, 1, None).found();
+    let production = Plan::new(1, 1, None).form();
     production.write_one();
     production.await_backup().unwrap();
     production.bucket.set_faults(BucketFaults { upload_bytes_per_s: 400, ..Default::default() });
@@ -183,10 +183,10 @@ fn a_takeover_is_undone_without_a_loss() {
 
 #[test]
 fn a_cluster_that_never_owned_a_prefix_cannot_reclaim_it() {
-    let old = Plan::new(1, 1, None).found();
+    let old = Plan::new(1, 1, None).form();
     old.write_one();
     old.await_backup().unwrap();
-    let other = Plan::new(2, 1, None).found();
+    let other = Plan::new(2, 1, None).form();
     other.await_backup().unwrap();
     other.while_stopped(|| {
         other.bucket.objects().keys().for_each(|key| other.bucket.tamper(key, None));
@@ -198,7 +198,7 @@ fn a_cluster_that_never_owned_a_prefix_cannot_reclaim_it() {
 
 #[test]
 fn no_backup_begins_among_the_objects_of_another_one() {
-    let old = Plan::new(1, 1, None).found();
+    let old = Plan::new(1, 1, None).form();
     old.write_one();
     old.await_backup().unwrap();
     let (restore_points, others): (Vec<_>, Vec<_>) =
@@ -240,7 +240,7 @@ fn a_bucket_that_lacks_its_last_restore_points_loses_no_tiered_record() {
 
 #[test]
 fn a_time_at_which_another_cluster_had_the_prefix_needs_consent() {
-    let production = Plan::new(1, 1, None).found();
+    let production = Plan::new(1, 1, None).form();
     production.write_one();
     production.await_backup().unwrap();
     let staging = Plan::new(2, 1, None).start(&production.bucket);

@@ -17,7 +17,7 @@ pub(super) const PLAIN: &str = "plain";
 const SHORT_HISTORY: Duration = Duration::from_secs(12);
 
 pub(super) fn with_topics(plan: Plan) -> Site {
-    let site = plan.found();
+    let site = plan.form();
     site.ask(move |client| async move {
         for topic in [TIERED, PLAIN] {
             assert_eq!(client.create(1, topic, 1, plan.nodes.min(3) as i16).await, 0);

@@ -32,7 +32,7 @@ impl Site {
 
 #[test]
 fn the_record_survives_a_failover_and_a_restore() {
-    let site = Plan::new(1, 3, None).found();
+    let site = Plan::new(1, 3, None).form();
     site.ask(|client| async move { assert_eq!(client.create(1, "spread", 1, 3).await, 0) });
     let (leader, validated_from) = site.write_and_back_up();
     assert_eq!(validated_from, Some(0));

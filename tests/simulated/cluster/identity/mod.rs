@@ -54,7 +54,7 @@ impl Discovery {
             let gossip = GossipOptions { bind: ([0; 4], 7946).into(), join, key: None };
             let method = Method::Gossip(gossip);
             cluster.join.clear();
-            cluster.discovery = Some(DiscoveryOptions { method, expected: 3, founds: true });
+            cluster.discovery = Some(DiscoveryOptions { method, expected: 3, forms_cluster: true });
         }
         assert_eq!(cluster.peers[0].node, NodeId(node as i32));
         cluster.peers[0].host = format!("broker{machine}");

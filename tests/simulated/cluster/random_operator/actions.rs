@@ -129,7 +129,7 @@ impl Operator {
     }
 
     /// All nodes but one are lost, after that one has got every record. They join it with empty disks, and it fails.
-    pub(super) fn force_founding(&mut self) -> Result<(), String> {
+    pub(super) fn force_formation(&mut self) -> Result<(), String> {
         let (nodes, sim) = (self.stage.nodes, &self.stage.cluster.sim);
         let is_corrupt = self.ledger.borrow().flaws.iter().any(|flaw| flaw.is_present(sim));
         let has_second_disk = self.settings.borrow().has_second_disk;

@@ -75,7 +75,7 @@ const BYSTANDER_EVERY: u64 = 3;
 const ORDERED_EVERY: u64 = 4;
 const LINES_SHOWN_MAX: usize = 150;
 
-/// How the cluster is founded.
+/// How the cluster is formed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     /// The first three nodes list each other.
@@ -327,7 +327,7 @@ impl Operator {
         inspection.map(|it| it.finish(&self.stage)).transpose()?;
         let promotions = self.end_migration()?;
         if self.kinds.contains(&Kind::ForceBootstrap) && self.stage.below(0, 1) == 0 {
-            self.force_founding()?;
+            self.force_formation()?;
         }
         if self.kinds.contains(&Kind::ChangeSettings) {
             self.check_retention()?;

@@ -86,7 +86,7 @@ fn only_a_node_that_is_gone_is_lost_although_a_fifth_of_all_datagrams_is() {
     assert_eq!(pool.losses_in(seconds(5)), 2);
 }
 
-/// No cluster is founded before that. At 120 ms, a second call still hides that the wait is too short.
+/// No cluster is formed before that. At 120 ms, a second call still hides that the wait is too short.
 #[test]
 fn distant_addresses_count_as_reached_after_the_first_call() {
     let timings = Timings::for_round_trip(ms(160));

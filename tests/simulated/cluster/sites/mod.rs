@@ -1,4 +1,4 @@
-//! One cluster over three sites, founded by gossip. Clients are near every node.
+//! One cluster over three sites, formed by gossip. Clients are near every node.
 
 mod catching_up;
 mod failures;
@@ -86,7 +86,7 @@ impl Plan {
         let cluster = options.cluster.as_mut().unwrap();
         cluster.join.clear();
         let method = Method::Gossip(gossip);
-        cluster.discovery = Some(DiscoveryOptions { method, expected: 3, founds: true });
+        cluster.discovery = Some(DiscoveryOptions { method, expected: 3, forms_cluster: true });
         (self.tune)(&mut options);
         options
     }
@@ -98,7 +98,7 @@ impl Plan {
     }
 
     /// Starts the nodes, and waits until they have the newest format level.
-    fn found(&self) -> Cluster {
+    fn form(&self) -> Cluster {
         let (plan, nodes) = (self.clone(), self.nodes);
         let starts = vec![Duration::ZERO; nodes];
         let cluster = Cluster::with_options(self.seed, &starts, move |node, _| plan.options(node));
@@ -117,7 +117,7 @@ impl Plan {
 
     /// The same with a default of `leader.racks`, and a topic whose replicas are in sync.
     fn with_topic(&self, racks: &'static str, partitions: usize) -> Cluster {
-        let cluster = self.found();
+        let cluster = self.form();
         cluster.ask(async move |client| {
             assert_eq!(client.alter(1, ALL_BROKERS, "leader.racks", racks).await, 0);
             assert_eq!(client.create(1, TOPIC, partitions, 3).await, 0);

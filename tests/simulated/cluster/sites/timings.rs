@@ -117,7 +117,7 @@ fn nodes_measure_the_round_trip_and_say_what_to_set() {
             plan = plan.tuned(|options| options.replication = Default::default());
         }
         let cluster = heard(&lines, || {
-            let cluster = plan.found();
+            let cluster = plan.form();
             cluster.sim.run_for(seconds(30));
             cluster
         });

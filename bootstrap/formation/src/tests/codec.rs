@@ -39,7 +39,7 @@ fn bodies() -> Vec<Body> {
         Body::Accept { ballot, cluster: cluster.clone() },
         Body::Accepted { ballot },
         Body::Behind { promised: ballot },
-        Body::Founded { cluster, founder: true },
+        Body::Formed { cluster, is_initial_member: true },
         Body::OtherUuid { node: NodeId(3), known: Uuid::from_u128(9) },
         Body::Admit,
         Body::Admitted { replica: ReplicaId(1 << 16), members: config(1, &[1, 3], 0, 0).peers },

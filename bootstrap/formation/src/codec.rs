@@ -136,7 +136,7 @@ fn kind(body: &Body) -> u8 {
         Body::Accept { .. } => 5,
         Body::Accepted { .. } => 6,
         Body::Behind { .. } => 7,
-        Body::Founded { .. } => 8,
+        Body::Formed { .. } => 8,
         Body::OtherUuid { .. } => 9,
         Body::Admit => 10,
         Body::Admitted { .. } => 11,
@@ -172,8 +172,8 @@ fn put_body(out: &mut BytesMut, body: &Body) {
             out.put_u32_le(reason.len() as u32);
             out.put_slice(reason.as_bytes());
         }
-        Body::Founded { cluster, founder } => {
-            out.put_u8((*founder).into());
+        Body::Formed { cluster, is_initial_member } => {
+            out.put_u8((*is_initial_member).into());
             put_cluster(out, cluster);
         }
         Body::OtherUuid { node, known } => {
@@ -353,8 +353,8 @@ fn read_body(fields: &mut Fields<'_>, kind: u8) -> Result<Body, DecodeError> {
         6 => Body::Accepted { ballot: read_ballot(fields)? },
         7 => Body::Behind { promised: read_ballot(fields)? },
         8 => {
-            let founder = fields.bool()?;
-            Body::Founded { cluster: read_cluster(fields)?, founder }
+            let is_initial_member = fields.bool()?;
+            Body::Formed { cluster: read_cluster(fields)?, is_initial_member }
         }
         9 => Body::OtherUuid { node: read_node(fields)?, known: read_uuid(fields)? },
         10 => Body::Admit,

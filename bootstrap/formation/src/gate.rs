@@ -1,4 +1,4 @@
-//! The gate: decides with which nodes a node can found a cluster, and whether it may found one at
+//! The gate: decides with which nodes a node can form a cluster, and whether it may form one at
 //! all.
 //!
 //! A peer counts if something has arrived from it recently, it has the same list of peers, and its
@@ -6,10 +6,10 @@
 //! majorities of two different lists may not overlap.
 //!
 //! Without a list of peers, each node's list is a guess until it votes: of all nodes that it has heard
-//! of, as many as found the cluster, those with the lowest ids. Others may have heard of other nodes, so
+//! of, as many as form the cluster, those with the lowest ids. Others may have heard of other nodes, so
 //! a ballot begins only when all nodes of the list have the same one, and somebody has responded at every
 //! address. Whoever votes keeps its list for good. No cluster is proposed until *all* nodes of the list
-//! have promised: then none of them can found another one with nodes that this one has not heard of.
+//! have promised: then none of them can form another one with nodes that this one has not heard of.
 //! From then on a majority is enough. `named.rs` has the rules for a list that a directory gives.
 
 use std::collections::BTreeMap;
@@ -18,8 +18,8 @@ use uuid::Uuid;
 use wal::NodeId;
 
 use crate::cluster::ClusterRef;
-use crate::config::Founders;
-use crate::founding::{Founding, Mutation, Stage};
+use crate::config::InitialMembers;
+use crate::formation::{Formation, Mutation, Stage};
 use crate::message::{Body, Sender};
 use crate::peers::{Address, PeerSet};
 use crate::stored::Ballot;
@@ -72,12 +72,12 @@ pub enum PeerState {
     Twice,
 }
 
-impl Founding {
+impl Formation {
     /// How many nodes are needed to decide a ballot.
     pub(crate) fn majority(&self) -> usize {
         match self.is_mutated(Mutation::QuorumOfReachable) {
             true => self.electorate().len() / 2 + 1,
-            false => self.founders() / 2 + 1,
+            false => self.initial_members() / 2 + 1,
         }
     }
 
@@ -86,23 +86,23 @@ impl Founding {
     pub(crate) fn needed(&self) -> usize {
         let needs_all = self.is_found() && self.stored.accepted.is_none();
         match needs_all && !self.is_mutated(Mutation::PartialList) {
-            true => self.founders(),
+            true => self.initial_members(),
             false => self.majority(),
         }
     }
 
-    /// How many founding members there are to be.
-    pub(crate) fn founders(&self) -> usize {
-        match self.config.founders {
-            Founders::Expected(count) => count.into(),
-            Founders::Named => self.named_founders(),
-            Founders::Listed | Founders::Others => self.list.len(),
+    /// How many initial members there are to be.
+    pub(crate) fn initial_members(&self) -> usize {
+        match self.config.initial_members {
+            InitialMembers::Expected(count) => count.into(),
+            InitialMembers::Named => self.named_initial_members(),
+            InitialMembers::Listed | InitialMembers::Others => self.list.len(),
         }
     }
 
-    /// Whether the founding members must find each other, because nobody lists them.
+    /// Whether the initial members must find each other, because nobody lists them.
     fn is_found(&self) -> bool {
-        matches!(self.config.founders, Founders::Expected(_) | Founders::Named)
+        matches!(self.config.initial_members, InitialMembers::Expected(_) | InitialMembers::Named)
     }
 
     /// Whether this node's list of peers is what it has heard of.
@@ -118,7 +118,7 @@ impl Founding {
             self.follow_view();
         } else if self.is_guess() {
             let found: PeerSet = self.seen.keys().copied().chain([self.config.node]).collect();
-            self.list = found.iter().take(self.founders()).collect();
+            self.list = found.iter().take(self.initial_members()).collect();
         }
         self.list != before
     }
@@ -126,7 +126,8 @@ impl Founding {
     /// Takes over the list of a node that begins a ballot, and so keeps it for good.
     pub(crate) fn adopt_list(&mut self, from: &Sender) {
         let theirs = from.list;
-        let is_complete = theirs.len() == self.founders() && theirs.len() == from.expected.into();
+        let is_complete =
+            theirs.len() == self.initial_members() && theirs.len() == from.expected.into();
         let adopts = self.is_guess() && !self.is_named();
         if adopts && is_complete && theirs.contains(self.config.node) {
             self.list = theirs;
@@ -134,14 +135,14 @@ impl Founding {
     }
 
     fn compare(&self, node: NodeId, seen: &Seen) -> Agreement {
-        let (ours, theirs, count) = (self.list, seen.list, self.founders());
+        let (ours, theirs, count) = (self.list, seen.list, self.initial_members());
         let is_complete = ours.len() == count || self.is_mutated(Mutation::PartialList);
         let is_found = self.is_found();
         match is_found && !self.is_guess() {
             _ if self.is_mutated(Mutation::AnyList) => Agreement::Same,
             _ if usize::from(seen.expected) != count => Agreement::Other,
             _ if ours == theirs && is_complete => Agreement::Same,
-            // A node outside of this view, with another one, may found a second cluster.
+            // A node outside of this view, with another one, may form a second cluster.
             _ if self.is_named() && !ours.contains(node) && !theirs.is_subset(ours) => {
                 Agreement::Other
             }
@@ -162,7 +163,7 @@ impl Founding {
 
     /// Whether a node may tell this one about the cluster: any may if they are not listed.
     pub(crate) fn is_peer(&self, node: NodeId) -> bool {
-        self.config.founders != Founders::Listed || self.list.contains(node)
+        self.config.initial_members != InitialMembers::Listed || self.list.contains(node)
     }
 
     /// The nodes that can take part, including this one.
@@ -173,7 +174,7 @@ impl Founding {
         peers.map(|node| (node, self.seen[&node].uuid)).chain([this]).collect()
     }
 
-    /// Whether this node must not found a cluster or vote, however many nodes are reachable.
+    /// Whether this node must not form a cluster or vote, however many nodes are reachable.
     pub(crate) fn is_blocked(&self) -> bool {
         let me = self.config.node;
         let forbids = |node: &NodeId| {
@@ -217,7 +218,7 @@ impl Founding {
 
     /// Records the sender of a message.
     pub(crate) fn hear(&mut self, from: &Sender) {
-        // Who only joins has no part in a founding, and must not keep others from it.
+        // Who only joins has no part in a formation, and must not keep others from it.
         let joins = from.expected == 0 && from.cluster.is_none();
         if joins || matches!(self.stage, Stage::Member { .. } | Stage::Joining(_)) {
             return;

@@ -9,7 +9,7 @@ use crate::stored::Stored;
 
 /// The effects of one event. Until `persist` is durable, the caller must not carry out the others
 /// or pass further events: if a response is sent and its promise is lost, a second cluster could be
-/// founded.
+/// formed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Effects {
@@ -30,9 +30,9 @@ pub struct Effects {
 pub enum Decision {
     /// Create `__meta` with these voters. This is repeated at each start: ignore it if `__meta`
     /// exists.
-    Found(Cluster),
+    Form(Cluster),
     /// The cluster exists without this node: have this peer or any other member admit it
-    /// ([`crate::Body::Admit`]), then call [`crate::Founding::joined`].
+    /// ([`crate::Body::Admit`]), then call [`crate::Formation::joined`].
     Join { cluster: Cluster, through: NodeId },
 }
 

@@ -31,7 +31,7 @@ pub struct Sender {
     pub address: Address,
     /// The ids in its list of peers, or those of the nodes that it has found.
     pub list: PeerSet,
-    /// How many founding members it expects; 0 if it only joins a cluster that exists.
+    /// How many initial members it expects; 0 if it only joins a cluster that exists.
     pub expected: u16,
     /// The cluster that it belongs to.
     pub cluster: Option<ClusterRef>,
@@ -53,11 +53,11 @@ pub enum Body {
     Accepted { ballot: Ballot },
     /// Response: no, this node has promised a higher ballot.
     Behind { promised: Ballot },
-    /// The cluster exists. `founder`: the receiver is a founding member and was not removed.
-    Founded { cluster: Cluster, founder: bool },
+    /// The cluster exists. `is_initial_member`: the receiver is an initial member and was not removed.
+    Formed { cluster: Cluster, is_initial_member: bool },
     /// Response: this node id is known with another UUID.
     OtherUuid { node: NodeId, known: Uuid },
-    /// Request to a member: may I join? The metadata decide, so [`crate::Founding`] does not respond to it.
+    /// Request to a member: may I join? The metadata decide, so [`crate::Formation`] does not respond to it.
     Admit,
     /// Response: the cluster knows the asker with this replica of `__meta`, and has these members.
     Admitted { replica: ReplicaId, members: Vec<Peer> },

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use founding::Cluster;
+use formation::Cluster;
 use replication::Peer;
 use shards::metadata::Image;
 use shards::nodes::raft_address;
@@ -14,9 +14,9 @@ use wal::NodeId;
 
 /// Where each initial member was when this process last saw it as a member that stays.
 #[derive(Default)]
-pub(crate) struct ReplacedFounders(BTreeMap<NodeId, String>);
+pub(crate) struct ReplacedInitialMembers(BTreeMap<NodeId, String>);
 
-impl ReplacedFounders {
+impl ReplacedInitialMembers {
     /// To be called often, because the decommission of an empty node is short.
     pub(crate) fn forget_leaving(&mut self, image: &Image) {
         self.0.retain(|node, _| !image.is_leaving(*node));
@@ -34,12 +34,13 @@ impl ReplacedFounders {
             self.0.insert(peer.node, peer.address.clone());
         }
         let removed = cluster.members.iter().filter(|it| image.member(it.node).is_none());
-        let address = |founder: &founding::Member| {
+        let address = |initial_member: &formation::Member| {
             // After a restart of this node, only the replicas that wait for the replacement show that one is expected.
-            let first = || raft_address(&founder.address.host, founder.address.raft_port);
-            let is_awaited = image.tally().replicas.get(&founder.node) > Some(&0);
+            let first =
+                || raft_address(&initial_member.address.host, initial_member.address.raft_port);
+            let is_awaited = image.tally().replicas.get(&initial_member.node) > Some(&0);
             let awaited = || is_awaited.then(first);
-            Some((founder.node, self.0.get(&founder.node).cloned().or_else(awaited)?))
+            Some((initial_member.node, self.0.get(&initial_member.node).cloned().or_else(awaited)?))
         };
         removed.filter_map(address).collect()
     }

@@ -6,8 +6,8 @@ use wal::NodeId;
 
 use super::{config, directory, guessing, naming, set, to_all, view};
 use crate::{
-    check_peers, Body, Config, ConfigError, Decision, Effects, Founders, Founding, Gaps, Level,
-    Message, Named, PeerState, Phase, Stored,
+    check_peers, Body, Config, ConfigError, Decision, Effects, Formation, Gaps, InitialMembers,
+    Level, Message, Named, PeerState, Phase, Stored,
 };
 
 const LIST: &[i32] = &[1, 2, 3];
@@ -19,7 +19,7 @@ fn silent(host: &str) -> Gaps {
 
 /// Nodes that hear each other at once.
 struct Room {
-    nodes: BTreeMap<i32, Founding>,
+    nodes: BTreeMap<i32, Formation>,
     log: BTreeMap<i32, Vec<String>>,
     decisions: BTreeMap<i32, Decision>,
     disks: BTreeMap<i32, Stored>,
@@ -39,8 +39,8 @@ impl Room {
 
     fn start(&mut self, own: Config) {
         let node = own.node.0;
-        let (founding, effects) = Founding::start(own, self.disks.get(&node).cloned()).unwrap();
-        self.nodes.insert(node, founding);
+        let (formation, effects) = Formation::start(own, self.disks.get(&node).cloned()).unwrap();
+        self.nodes.insert(node, formation);
         self.carry_out(node, effects);
         self.settle();
     }
@@ -86,10 +86,10 @@ impl Room {
         nodes.iter().for_each(|node| self.nodes.get_mut(node).unwrap().set_named(named));
     }
 
-    /// The founding members of the one cluster that all nodes belong to or join.
-    fn founders(&self) -> Vec<i32> {
+    /// The initial members of the one cluster that all nodes belong to or join.
+    fn initial_members(&self) -> Vec<i32> {
         let cluster = |node| match &self.decisions[node] {
-            Decision::Found(cluster) | Decision::Join { cluster, .. } => cluster,
+            Decision::Form(cluster) | Decision::Join { cluster, .. } => cluster,
         };
         let clusters: Vec<_> = self.nodes.keys().map(cluster).collect();
         assert!(clusters.iter().all(|cluster| *cluster == clusters[0]), "{clusters:?}");
@@ -132,9 +132,9 @@ fn a_majority_waits_a_second_for_the_others() {
     assert!(room.decisions.is_empty());
     room.ticks(2);
     assert!(room.says(2, "Quorum achieved! 2/3 peers alive"));
-    let Some(Decision::Found(cluster)) = room.decisions.get(&2) else { panic!("not founded") };
+    let Some(Decision::Form(cluster)) = room.decisions.get(&2) else { panic!("not founded") };
     assert_eq!(cluster.nodes().to_string(), "[2, 3]");
-    assert_eq!(room.decisions.get(&3), Some(&Decision::Found(cluster.clone())));
+    assert_eq!(room.decisions.get(&3), Some(&Decision::Form(cluster.clone())));
     // Whoever comes later joins, and knows the cluster when it comes back.
     let cluster = cluster.clone();
     room.start(config(1, LIST, 0, 0));
@@ -144,12 +144,12 @@ fn a_majority_waits_a_second_for_the_others() {
     let effects = room.nodes.get_mut(&1).unwrap().joined();
     room.carry_out(1, effects);
     assert_eq!(room.disks[&1].cluster(), Some(&cluster));
-    let (_, again) = Founding::start(config(1, LIST, 0, 1), Some(room.disks[&1].clone())).unwrap();
+    let (_, again) = Formation::start(config(1, LIST, 0, 1), Some(room.disks[&1].clone())).unwrap();
     assert_eq!(again, Effects::default());
 }
 
 #[test]
-fn a_founder_founds_again_after_a_crash_before_its_metadata_was_made() {
+fn an_initial_member_forms_the_cluster_again_after_a_crash_before_its_metadata_was_made() {
     let mut room = Room::new();
     for node in [1, 2, 3] {
         room.start(config(node, LIST, 0, 0));
@@ -164,14 +164,14 @@ fn a_founder_founds_again_after_a_crash_before_its_metadata_was_made() {
 }
 
 #[test]
-fn a_lone_node_founds_at_once() {
-    let (founding, effects) = Founding::start(config(7, &[7], 0, 0), None).unwrap();
-    assert!(matches!(effects.decision, Some(Decision::Found(_))));
+fn a_lone_node_forms_a_cluster_at_once() {
+    let (formation, effects) = Formation::start(config(7, &[7], 0, 0), None).unwrap();
+    assert!(matches!(effects.decision, Some(Decision::Form(_))));
     assert_eq!(
         effects.persist.as_ref().and_then(Stored::cluster).map(|c| c.members.len()),
         Some(1)
     );
-    assert!(matches!(founding.status().phase, Phase::Member(_)));
+    assert!(matches!(formation.status().phase, Phase::Member(_)));
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn nodes_without_a_list_wait_until_all_have_found_the_same() {
         room.nodes.get_mut(&node).unwrap().set_gaps(Gaps::default());
     }
     room.ticks(2);
-    let Some(Decision::Found(cluster)) = room.decisions.get(&2) else { panic!("not founded") };
+    let Some(Decision::Form(cluster)) = room.decisions.get(&2) else { panic!("not founded") };
     assert_eq!(cluster.nodes().to_string(), "[1, 2, 3]");
     assert_eq!(cluster.members[2].address.host, "node3");
     // One more joins, and needs no address of a member but that of one.
@@ -225,9 +225,9 @@ fn nodes_without_a_list_wait_until_all_have_found_the_same() {
     assert!(matches!(room.decisions.get(&4), Some(Decision::Join { .. })));
 }
 
-/// The ones with the lowest ids found the cluster, and the others join it.
+/// The ones with the lowest ids form the cluster, and the others join it.
 #[test]
-fn more_nodes_than_expected_found_one_cluster() {
+fn more_nodes_than_expected_form_one_cluster() {
     let mut room = Room::new();
     for node in [5, 4, 2, 1, 3] {
         room.start(guessing(node, 3, 0, 0));
@@ -240,7 +240,7 @@ fn more_nodes_than_expected_found_one_cluster() {
     assert!(room.decisions.is_empty());
     room.nodes.values_mut().for_each(|node| node.set_gaps(Gaps::default()));
     room.ticks(6);
-    let Some(Decision::Found(cluster)) = room.decisions.get(&1) else { panic!("not founded") };
+    let Some(Decision::Form(cluster)) = room.decisions.get(&1) else { panic!("not founded") };
     assert_eq!(cluster.nodes().to_string(), "[1, 2, 3]");
     for node in [4, 5] {
         assert!(matches!(room.decisions.get(&node), Some(Decision::Join { .. })));
@@ -248,7 +248,7 @@ fn more_nodes_than_expected_found_one_cluster() {
 }
 
 #[test]
-fn nodes_that_expect_different_numbers_found_nothing() {
+fn nodes_that_expect_different_numbers_form_no_cluster() {
     let mut room = Room::new();
     room.start(guessing(1, 3, 0, 0));
     room.start(guessing(2, 2, 0, 0));
@@ -263,7 +263,7 @@ fn a_node_that_is_not_listed_votes_with_one_list() {
     let mut room = Room::new();
     room.start(guessing(1, 3, 0, 0));
     room.start(guessing(2, 3, 0, 0));
-    let (mut third, _) = Founding::start(guessing(3, 3, 0, 0), None).unwrap();
+    let (mut third, _) = Formation::start(guessing(3, 3, 0, 0), None).unwrap();
     for node in [1, 2] {
         let _ = third.receive(room.nodes[&node].message(NodeId(3), Body::Hello));
         room.deliver(third.message(NodeId(node), Body::Hello));
@@ -279,7 +279,7 @@ fn a_node_that_is_not_listed_votes_with_one_list() {
     room.start(guessing(4, 3, 0, 0));
     room.start(guessing(5, 3, 0, 0));
     room.ticks(5);
-    let Some(Decision::Found(cluster)) = room.decisions.get(&3) else { panic!("not founded") };
+    let Some(Decision::Form(cluster)) = room.decisions.get(&3) else { panic!("not founded") };
     assert_eq!(cluster.nodes().to_string(), "[3, 4, 5]");
     room.start(guessing(1, 3, 0, 1));
     assert!(matches!(room.decisions.get(&1), Some(Decision::Join { .. })));
@@ -287,8 +287,8 @@ fn a_node_that_is_not_listed_votes_with_one_list() {
 
 /// All start at the same time, and the one that joins says hello all the while.
 #[test]
-fn a_node_that_joins_keeps_nobody_from_founding() {
-    let joining = Config { founders: Founders::Others, ..config(4, &[4], 0, 0) };
+fn a_node_that_joins_keeps_nobody_from_forming_a_cluster() {
+    let joining = Config { initial_members: InitialMembers::Others, ..config(4, &[4], 0, 0) };
     for listed in [true, false] {
         let mut room = Room::new();
         room.start(joining.clone());
@@ -297,7 +297,7 @@ fn a_node_that_joins_keeps_nobody_from_founding() {
             room.ticks(5);
         }
         room.ticks(10);
-        let Some(Decision::Found(cluster)) = room.decisions.get(&1) else { panic!("{listed}") };
+        let Some(Decision::Form(cluster)) = room.decisions.get(&1) else { panic!("{listed}") };
         assert!(!cluster.nodes().contains(NodeId(4)));
         assert!(matches!(room.decisions.get(&4), Some(Decision::Join { .. })));
     }
@@ -305,9 +305,10 @@ fn a_node_that_joins_keeps_nobody_from_founding() {
 
 /// It would be a majority of a list with the nodes that are new like itself.
 #[test]
-fn a_node_that_joins_founds_nothing() {
+fn a_node_that_joins_forms_no_cluster() {
     let mut room = Room::new();
-    let joining = |node| Config { founders: Founders::Others, ..config(node, LIST, 0, 0) };
+    let joining =
+        |node| Config { initial_members: InitialMembers::Others, ..config(node, LIST, 0, 0) };
     for node in [1, 2, 3] {
         room.start(joining(node));
     }
@@ -350,7 +351,7 @@ fn a_node_that_lost_its_votes_does_not_count() {
     assert!(room
         .decisions
         .values()
-        .all(|decision| matches!(decision, Decision::Found(c) if c.members.len() == 3)));
+        .all(|decision| matches!(decision, Decision::Form(c) if c.members.len() == 3)));
 }
 
 #[test]
@@ -381,7 +382,7 @@ fn two_nodes_with_one_id_do_not_count() {
     let (twins, hello) = ([config(2, LIST, 0, 0), config(2, LIST, 1, 0)], NodeId(1));
     let mut twins = twins;
     twins[1].peers[1].address.host = "elsewhere".into();
-    let twins = twins.map(|twin| Founding::start(twin, None).unwrap().0);
+    let twins = twins.map(|twin| Formation::start(twin, None).unwrap().0);
     for _ in 0..30 {
         for twin in &twins {
             room.deliver(twin.message(hello, Body::Hello));
@@ -400,29 +401,29 @@ fn two_nodes_with_one_id_do_not_count() {
         room.ticks(1);
     }
     assert_eq!(room.nodes[&1].status().peers[1].2, PeerState::Reachable);
-    let own_twin = Founding::start(config(1, LIST, 1, 0), None).unwrap().0;
+    let own_twin = Formation::start(config(1, LIST, 1, 0), None).unwrap().0;
     room.deliver(own_twin.message(hello, Body::Hello));
     assert!(room.says(1, "another node presents itself as node 1 too"));
 }
 
 #[test]
 fn strangers_and_wrong_addresses_are_named() {
-    let (mut founding, _) = Founding::start(config(1, LIST, 0, 0), None).unwrap();
+    let (mut formation, _) = Formation::start(config(1, LIST, 0, 0), None).unwrap();
     let other = Config { cluster_name: "test".into(), ..config(2, LIST, 0, 0) };
-    let stranger = Founding::start(other, None).unwrap().0;
-    let effects = founding.receive(stranger.message(NodeId(1), Body::Hello));
+    let stranger = Formation::start(other, None).unwrap().0;
+    let effects = formation.receive(stranger.message(NodeId(1), Body::Hello));
     assert_eq!(effects.log[0].level, Level::Warn);
     assert!(effects.log[0].text.contains("a cluster named `test`"), "{:?}", effects.log);
     assert!(effects.reply.is_some(), "the other side is to know as well");
-    assert_eq!(founding.status().peers[1].2, PeerState::Missing);
+    assert_eq!(formation.status().peers[1].2, PeerState::Missing);
     // The address of node 3 leads to node 2.
-    let (mut two, _) = Founding::start(config(2, LIST, 0, 0), None).unwrap();
-    let response = two.receive(founding.message(NodeId(3), Body::Hello)).reply.unwrap();
-    let effects = founding.receive(response);
+    let (mut two, _) = Formation::start(config(2, LIST, 0, 0), None).unwrap();
+    let response = two.receive(formation.message(NodeId(3), Body::Hello)).reply.unwrap();
+    let effects = formation.receive(response);
     let text = "node 2 responds at the address of node 3";
     assert!(effects.log.iter().any(|line| line.text.contains(text)), "{:?}", effects.log);
-    let own = founding.message(NodeId(2), Body::Hello);
-    let effects = founding.receive(own);
+    let own = formation.message(NodeId(2), Body::Hello);
+    let effects = formation.receive(own);
     assert!(effects.log[0].text.contains("node 1 responds at the address of node 2"));
 }
 
@@ -474,21 +475,21 @@ fn named_nodes_need_a_steady_view_of_three_that_have_all_responded() {
     assert!(room.nodes[&1].status().to_string().contains("node 3 expects 4 founding members"));
     room.show(LIST, view(LIST, true));
     room.ticks(30);
-    assert_eq!(room.founders(), LIST);
+    assert_eq!(room.initial_members(), LIST);
 }
 
-/// It has the lowest id, which would make it a founding member of three expected ones.
+/// It has the lowest id, which would make it an initial member of three expected ones.
 #[test]
 fn a_node_that_is_not_named_only_joins() {
     let mut room = Room::new();
     (1..=4).for_each(|node| room.start(naming(node, 0, 0)));
     room.show(&[1, 2, 3, 4], view(&[2, 3, 4], true));
     room.ticks(20);
-    assert_eq!(room.founders(), [2, 3, 4]);
+    assert_eq!(room.initial_members(), [2, 3, 4]);
 }
 
 #[test]
-fn a_node_with_another_view_keeps_the_named_ones_from_founding() {
+fn a_node_with_another_view_keeps_the_named_ones_from_forming_a_cluster() {
     let mut room = Room::new();
     (1..=4).for_each(|node| room.start(naming(node, 0, 0)));
     room.show(&[4], view(&[4, 5, 6], true));
@@ -500,8 +501,8 @@ fn a_node_with_another_view_keeps_the_named_ones_from_founding() {
 }
 
 #[test]
-fn named_and_expected_nodes_found_together_if_their_numbers_are_the_same() {
-    for (expected, founds) in [(3, true), (2, false)] {
+fn named_and_expected_nodes_form_a_cluster_together_if_their_numbers_are_the_same() {
+    for (expected, forms_cluster) in [(3, true), (2, false)] {
         let mut room = Room::new();
         room.start(naming(1, 0, 0));
         room.show(&[1], view(LIST, false));
@@ -510,7 +511,7 @@ fn named_and_expected_nodes_found_together_if_their_numbers_are_the_same() {
         assert!(room.disks.is_empty());
         room.show(&[1], view(LIST, true));
         room.ticks(50);
-        assert_eq!(room.decisions.len(), if founds { 3 } else { 0 });
+        assert_eq!(room.decisions.len(), if forms_cluster { 3 } else { 0 });
     }
 }
 
@@ -528,5 +529,5 @@ fn a_directory_that_grows_during_a_ballot_stops_nobody() {
     (2..=4).for_each(|node| room.start(naming(node, 0, 1)));
     room.show(&[1, 2, 3, 4], view(&[1, 2, 3, 4], true));
     room.ticks(100);
-    assert_eq!(room.founders(), [1, 2, 3, 4]);
+    assert_eq!(room.initial_members(), [1, 2, 3, 4]);
 }

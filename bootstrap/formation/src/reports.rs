@@ -1,4 +1,4 @@
-//! The log messages of a founding.
+//! The log messages of a formation.
 //!
 //! Scripts wait for some of these messages, so their text must not change. A problem is logged when
 //! it appears and once a minute while it lasts, with a hint how to solve it.
@@ -10,9 +10,9 @@ use uuid::Uuid;
 use wal::NodeId;
 
 use crate::cluster::ClusterRef;
-use crate::config::Founders;
+use crate::config::InitialMembers;
 use crate::effects::{Effects, Level};
-use crate::founding::{Founding, Stage};
+use crate::formation::{Formation, Stage};
 use crate::gate::PeerState;
 use crate::peers::PeerSet;
 use crate::status::raft_address;
@@ -175,7 +175,7 @@ impl Reports {
     }
 }
 
-impl Founding {
+impl Formation {
     pub(crate) fn report(&mut self, trouble: Trouble, out: &mut Effects) {
         let told = &mut self.reports.told;
         if !told.contains_key(&trouble) && told.len() < TROUBLES_MAX {
@@ -207,8 +207,9 @@ impl Founding {
         let (me, ours) = (self.config.node, self.list);
         let other_count = |node: &NodeId| {
             let theirs = self.seen[node].expected;
-            let (node, ours) = (*node, self.founders());
-            let differs = self.config.founders != Founders::Listed && usize::from(theirs) != ours;
+            let (node, ours) = (*node, self.initial_members());
+            let differs = self.config.initial_members != InitialMembers::Listed
+                && usize::from(theirs) != ours;
             differs.then_some(Trouble::OtherCount { node, theirs, ours })
         };
         let of_peer = |node: NodeId| match self.peer_state(node) {
@@ -240,7 +241,7 @@ impl Founding {
 
     pub(crate) fn report_waiting(&mut self, out: &mut Effects) {
         self.reports.quorum = false;
-        if self.config.founders == Founders::Others {
+        if self.config.initial_members == InitialMembers::Others {
             return out.say(Level::Info, "Waiting for a node of the cluster...");
         }
         if self.is_held() {
@@ -249,13 +250,13 @@ impl Founding {
                 "Waiting for `chronik-server cluster init`, or for a cluster to join...",
             );
         }
-        let (needed, of) = (self.needed(), self.founders());
+        let (needed, of) = (self.needed(), self.initial_members());
         out.say(Level::Info, format_args!("Waiting for quorum (need {needed}/{of} nodes)..."));
     }
 
     /// Logs which peers became reachable or unreachable, and the problems of others.
     pub(crate) fn report_peers(&mut self, reachable: PeerSet, out: &mut Effects) {
-        let of = self.founders();
+        let of = self.initial_members();
         let mut told = self.reports.reachable;
         told.insert(self.config.node);
         for node in told.iter().filter(|node| !reachable.contains(*node)) {
@@ -278,7 +279,7 @@ impl Founding {
     pub(crate) fn report_quorum(&mut self, alive: usize, out: &mut Effects) {
         if !self.reports.quorum {
             self.reports.quorum = true;
-            let of = self.founders();
+            let of = self.initial_members();
             out.say(Level::Info, format_args!("Quorum achieved! {alive}/{of} peers alive"));
         }
     }
@@ -298,8 +299,9 @@ impl Founding {
             return;
         }
         self.reports.waited = 0;
-        let founds = self.config.founders != Founders::Others && !self.is_held();
-        if founds && matches!(self.stage, Stage::Waiting) {
+        let forms_cluster =
+            self.config.initial_members != InitialMembers::Others && !self.is_held();
+        if forms_cluster && matches!(self.stage, Stage::Waiting) {
             out.say(Level::Error, "Failed to reach quorum within 30s");
         }
         out.say(Level::Warn, self.status().sentence());

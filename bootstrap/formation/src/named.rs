@@ -1,4 +1,4 @@
-//! Founding members that nobody has counted beforehand: all nodes that a directory, such as DNS, names.
+//! Initial members that nobody has counted beforehand: all nodes that a directory, such as DNS, names.
 //!
 //! Nodes may have different views of the directory, and each view may change. A node's list is the nodes of its own
 //! view. It is ready to vote when the view is steady, names enough nodes, and all of them have responded. As with an
@@ -8,8 +8,8 @@
 //! during a ballot stops nobody. That is safe: if two lists share a node, then the later one of that node contains
 //! the proposer of the earlier one, whose promise either reports its cluster or ends its ballot.
 
-use crate::config::Founders;
-use crate::founding::{Founding, Mutation, Stage};
+use crate::config::InitialMembers;
+use crate::formation::{Formation, Mutation, Stage};
 use crate::gate::PeerState;
 use crate::peers::PeerSet;
 
@@ -27,8 +27,8 @@ pub struct Named {
     pub is_steady: bool,
 }
 
-impl Founding {
-    /// Sets the current view. It has an effect only with [`Founders::Named`].
+impl Formation {
+    /// Sets the current view. It has an effect only with [`InitialMembers::Named`].
     pub fn set_named(&mut self, named: Named) {
         let (was_ready, list) = (self.is_view_ready(), self.list);
         self.named = named;
@@ -39,12 +39,12 @@ impl Founding {
         }
     }
 
-    /// Whether a directory gives the founding members.
+    /// Whether a directory gives the initial members.
     pub(crate) fn is_named(&self) -> bool {
-        self.config.founders == Founders::Named
+        self.config.initial_members == InitialMembers::Named
     }
 
-    /// Whether the nodes of the current view may found a cluster.
+    /// Whether the nodes of the current view may form a cluster.
     pub(crate) fn is_view_ready(&self) -> bool {
         let Named { nodes, count, is_steady } = self.named;
         let is_enough = count >= self.rules.named_min.into() || self.is_mutated(Mutation::FewNamed);
@@ -52,8 +52,8 @@ impl Founding {
         is_enough && is_steady && nodes.len() == count.into()
     }
 
-    /// How many founding members there are to be.
-    pub(crate) fn named_founders(&self) -> usize {
+    /// How many initial members there are to be.
+    pub(crate) fn named_initial_members(&self) -> usize {
         match self.is_guess() && !self.is_view_ready() {
             true => self.named.count.max(self.rules.named_min.into()).into(),
             false => self.list.len(),
@@ -62,7 +62,7 @@ impl Founding {
 
     /// The nodes that do not fit this node's view, as sentences for operators.
     pub(crate) fn other_views(&self) -> Vec<String> {
-        let (count, ours) = (self.founders(), self.list);
+        let (count, ours) = (self.initial_members(), self.list);
         let seen = self.seen.iter().filter(|_| self.is_named());
         let texts = seen.filter_map(|(node, seen)| match self.peer_state(*node) {
             PeerState::OtherList(theirs) => Some(format!(

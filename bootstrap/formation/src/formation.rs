@@ -1,6 +1,6 @@
-//! [`Founding`]: the state machine with its events and stages.
+//! [`Formation`]: the state machine with its events and stages.
 //!
-//! `gate.rs` decides which nodes can found a cluster, `voting.rs` contains the ballots,
+//! `gate.rs` decides which nodes can form a cluster, `voting.rs` contains the ballots,
 //! `reports.rs` the log messages. Time is counted in ticks, so two machines in the same situation
 //! are equal. The exhaustive search in the tests depends on that.
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use wal::NodeId;
 
 use crate::cluster::Cluster;
-use crate::config::{Config, ConfigError, Founders};
+use crate::config::{Config, ConfigError, InitialMembers};
 use crate::effects::{Decision, Effects};
 use crate::gate::Seen;
 use crate::message::{Body, Message, Sender};
@@ -22,7 +22,7 @@ use crate::reports::{Reports, Trouble};
 use crate::stored::{Ballot, Stored};
 use crate::voting::Proposal;
 
-/// The time between two calls of [`Founding::tick`].
+/// The time between two calls of [`Formation::tick`].
 pub const TICK: Duration = Duration::from_millis(100);
 
 /// Periods in ticks, and the deliberate fault of a test.
@@ -76,7 +76,7 @@ pub(crate) enum Mutation {
     AnyUuid,
     /// A majority of the expected nodes is enough to begin.
     PartialList,
-    /// A node founds a cluster although nobody responds at an address.
+    /// A node forms a cluster although nobody responds at an address.
     GapsIgnored,
     /// A directory may name any number of nodes.
     FewNamed,
@@ -118,12 +118,12 @@ pub struct Gaps {
     pub unlisted: Vec<String>,
 }
 
-/// The founding of a cluster, from the view of one node.
+/// The formation of a cluster, from the view of one node.
 ///
-/// [`Founding::start`] begins; then [`Founding::receive`] and [`Founding::tick`] in any order, as
+/// [`Formation::start`] begins; then [`Formation::receive`] and [`Formation::tick`] in any order, as
 /// long as the process runs: members respond to nodes that start later.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Founding {
+pub struct Formation {
     pub(crate) config: Config,
     pub(crate) list: PeerSet,
     pub(crate) stored: Stored,
@@ -134,9 +134,9 @@ pub struct Founding {
     pub(crate) hearsay: BTreeMap<NodeId, Uuid>,
     /// An operator has asked for a cluster.
     pub(crate) released: bool,
-    /// See [`Founding::set_barred`].
+    /// See [`Formation::set_barred`].
     pub(crate) barred: bool,
-    /// See [`Founding::welcome_successors`].
+    /// See [`Formation::welcome_successors`].
     welcomes_successors: bool,
     pub(crate) stage: Stage,
     /// The highest ballot that this node knows and has not promised.
@@ -185,29 +185,29 @@ pub enum StartError {
     HasVoted { voted: PeerSet },
 }
 
-impl Founding {
+impl Formation {
     /// Starts with the contents of the file `founding` in the data directory, if it exists.
     pub fn start(
         config: Config,
         stored: Option<Stored>,
-    ) -> Result<(Founding, Effects), StartError> {
-        Founding::start_with(config, stored, Rules::SHIPPED)
+    ) -> Result<(Formation, Effects), StartError> {
+        Formation::start_with(config, stored, Rules::SHIPPED)
     }
 
     pub(crate) fn start_with(
         config: Config,
         stored: Option<Stored>,
         rules: Rules,
-    ) -> Result<(Founding, Effects), StartError> {
+    ) -> Result<(Formation, Effects), StartError> {
         config.check()?;
         let stored = stored.unwrap_or_else(|| Stored::new(&config));
         check_stored(&config, &stored)?;
-        let list = match config.founders {
+        let list = match config.initial_members {
             // The list with which this node has voted, if it has.
-            Founders::Expected(_) | Founders::Named => stored.list,
-            Founders::Listed | Founders::Others => config.list(),
+            InitialMembers::Expected(_) | InitialMembers::Named => stored.list,
+            InitialMembers::Listed | InitialMembers::Others => config.list(),
         };
-        let mut founding = Founding {
+        let mut formation = Formation {
             list,
             seen: BTreeMap::new(),
             hearsay: BTreeMap::new(),
@@ -227,19 +227,19 @@ impl Founding {
             stored,
         };
         let mut out = Effects::default();
-        match founding.stored.cluster.clone() {
+        match formation.stored.cluster.clone() {
             Some(cluster) => {
-                let (node, uuid) = (founding.config.node, founding.config.uuid);
-                out.decision = cluster.names(node, uuid).then(|| Decision::Found(cluster.clone()));
-                founding.become_member(cluster);
+                let (node, uuid) = (formation.config.node, formation.config.uuid);
+                out.decision = cluster.names(node, uuid).then(|| Decision::Form(cluster.clone()));
+                formation.become_member(cluster);
             }
             None => {
-                founding.report_waiting(&mut out);
-                founding.say_hello(&mut out);
-                founding.advance(&mut out);
+                formation.report_waiting(&mut out);
+                formation.say_hello(&mut out);
+                formation.advance(&mut out);
             }
         }
-        Ok((founding, out))
+        Ok((formation, out))
     }
 
     /// Takes a message of another node.
@@ -289,7 +289,7 @@ impl Founding {
         // The proposer of the highest ballot may be unreachable.
         let caller = self.stored.promised.max(self.ahead).node;
         self.hold = if self.seen.contains_key(&caller) { self.hold.saturating_sub(1) } else { 0 };
-        let waited_max = self.founders() as u16 * u16::from(self.rules.turn);
+        let waited_max = self.initial_members() as u16 * u16::from(self.rules.turn);
         match &mut self.stage {
             Stage::Settling { left } => *left = left.saturating_sub(1),
             Stage::Open { waited } if self.hold == 0 => *waited = (*waited + 1).min(waited_max),
@@ -350,7 +350,7 @@ impl Founding {
         self.config.manual && is_waiting && !self.released && !has_voted
     }
 
-    /// An operator has asked for a cluster: this node founds it with the others, if there is none.
+    /// An operator has asked for a cluster: this node forms it with the others, if there is none.
     pub fn release(&mut self) -> Effects {
         let mut out = Effects::default();
         self.released = true;
@@ -361,20 +361,20 @@ impl Founding {
         out
     }
 
-    /// An operator has asked this node to join a cluster that exists, instead of founding one. False if it has
-    /// voted in a founding, or has a cluster.
+    /// An operator has asked this node to join a cluster that exists, instead of forming one. False if it has
+    /// voted in a formation, or has a cluster.
     pub fn only_join(&mut self) -> bool {
         let has_voted = self.stored.promised != Ballot::default();
         let has_cluster = matches!(self.stage, Stage::Joining(_) | Stage::Member { .. });
         if has_voted || has_cluster {
             return false;
         }
-        self.config.founders = Founders::Others;
+        self.config.initial_members = InitialMembers::Others;
         self.stage = Stage::Waiting;
         true
     }
 
-    /// The cluster that this node belongs to, as it was founded.
+    /// The cluster that this node belongs to, as it was formed.
     pub fn cluster(&self) -> Option<&Cluster> {
         match &self.stage {
             Stage::Member { cluster, .. } => Some(cluster),
@@ -393,8 +393,8 @@ impl Founding {
         out
     }
 
-    /// Sets the current voters and learners according to `__meta`, including founding members that
-    /// never started. Until this is called, the founding members count.
+    /// Sets the current voters and learners according to `__meta`, including initial members that
+    /// never started. Until this is called, the initial members count.
     pub fn set_members(&mut self, now: BTreeMap<NodeId, Uuid>) {
         if let Stage::Member { members, .. } = &mut self.stage {
             *members = now;
@@ -405,9 +405,9 @@ impl Founding {
         match &self.stage {
             Stage::Member { .. } => return self.respond_as_member(from, out),
             Stage::Joining(cluster) => {
-                let founder = cluster.names(from.node, from.uuid);
-                return Some(match founder {
-                    true => Body::Founded { cluster: cluster.clone(), founder },
+                let is_initial_member = cluster.names(from.node, from.uuid);
+                return Some(match is_initial_member {
+                    true => Body::Formed { cluster: cluster.clone(), is_initial_member },
                     // A node can only join through a member.
                     false => Body::Here { asked: self.config.node },
                 });
@@ -429,7 +429,9 @@ impl Founding {
             Body::Promise { ballot, accepted } => self.take_promise(from, ballot, accepted, out),
             Body::Accepted { ballot } => self.take_vote(from, ballot, out),
             Body::Behind { promised } => self.fall_behind(promised),
-            Body::Founded { cluster, founder } => self.learn(from, cluster, founder, out),
+            Body::Formed { cluster, is_initial_member } => {
+                self.learn(from, cluster, is_initial_member, out)
+            }
             Body::OtherUuid { node, known } => self.take_hearsay(from, node, known),
             Body::Invite { cluster } if self.is_held() => {
                 self.join(cluster, from.node, out);
@@ -457,8 +459,8 @@ impl Founding {
                 self.report(Trouble::OtherUuid { node }, out);
                 return Some(Body::OtherUuid { node, known });
             }
-            let founder = known == Some(from.uuid) && cluster.names(node, from.uuid);
-            return Some(Body::Founded { cluster: cluster.clone(), founder });
+            let is_initial_member = known == Some(from.uuid) && cluster.names(node, from.uuid);
+            return Some(Body::Formed { cluster: cluster.clone(), is_initial_member });
         };
         if theirs != ours {
             self.report(Trouble::OtherCluster { node, theirs, ours }, out);
@@ -467,25 +469,31 @@ impl Founding {
     }
 
     /// A member has responded that the cluster exists.
-    fn learn(&mut self, from: &Sender, cluster: Cluster, founder: bool, out: &mut Effects) {
+    fn learn(
+        &mut self,
+        from: &Sender,
+        cluster: Cluster,
+        is_initial_member: bool,
+        out: &mut Effects,
+    ) {
         if !self.is_peer(from.node) {
             return;
         }
         match cluster.uuid_of(self.config.node) {
-            _ if !founder => self.join(cluster, from.node, out),
-            Some(uuid) if uuid == self.config.uuid => self.found(cluster, out),
+            _ if !is_initial_member => self.join(cluster, from.node, out),
+            Some(uuid) if uuid == self.config.uuid => self.form(cluster, out),
             Some(uuid) => self.take_hearsay(from, self.config.node, uuid),
             None => {}
         }
     }
 
-    /// The nodes have agreed on a cluster, and this node is a founding member.
-    pub(crate) fn found(&mut self, cluster: Cluster, out: &mut Effects) {
+    /// The nodes have agreed on a cluster, and this node is an initial member.
+    pub(crate) fn form(&mut self, cluster: Cluster, out: &mut Effects) {
         self.report_quorum(cluster.members.len(), out);
         self.stored.cluster = Some(cluster.clone());
         self.save(out);
         self.become_member(cluster.clone());
-        out.decision = Some(Decision::Found(cluster));
+        out.decision = Some(Decision::Form(cluster));
     }
 
     pub(crate) fn join(&mut self, cluster: Cluster, through: NodeId, out: &mut Effects) {
@@ -511,12 +519,12 @@ impl Founding {
             false => electorate.keys().copied().collect(),
         };
         self.report_peers(reachable, out);
-        if self.config.founders == Founders::Others {
+        if self.config.initial_members == InitialMembers::Others {
             return;
         }
-        let is_founder = self.list.contains(self.config.node);
-        let founds = is_founder && !self.may_be_incomplete() && !self.is_held();
-        let open = !self.is_blocked() && founds && electorate.len() >= self.needed();
+        let is_initial_member = self.list.contains(self.config.node);
+        let forms_cluster = is_initial_member && !self.may_be_incomplete() && !self.is_held();
+        let open = !self.is_blocked() && forms_cluster && electorate.len() >= self.needed();
         if open && self.stage == Stage::Waiting {
             self.stage = Stage::Settling { left: self.rules.settle };
         }
@@ -524,7 +532,7 @@ impl Founding {
             self.stage = Stage::Waiting;
             self.report_waiting(out);
         }
-        let complete = electorate.len() == self.founders();
+        let complete = electorate.len() == self.initial_members();
         if matches!(self.stage, Stage::Settling { left } if left == 0 || complete) {
             self.stage = Stage::Open { waited: 0 };
             self.report_quorum(electorate.len(), out);
@@ -537,7 +545,7 @@ impl Founding {
     }
 
     fn say_hello(&self, out: &mut Effects) {
-        if self.config.founders != Founders::Listed {
+        if self.config.initial_members != InitialMembers::Listed {
             out.hello = Some(self.message(self.config.node, Body::Hello));
             return;
         }
@@ -560,9 +568,9 @@ impl Founding {
             uuid: self.config.uuid,
             address: self.config.address().clone(),
             list: self.list.iter().filter(in_list).collect(),
-            expected: match self.config.founders {
-                Founders::Others => 0,
-                _ => self.founders() as u16,
+            expected: match self.config.initial_members {
+                InitialMembers::Others => 0,
+                _ => self.initial_members() as u16,
             },
             cluster,
         };
@@ -589,13 +597,15 @@ fn check_stored(config: &Config, stored: &Stored) -> Result<(), StartError> {
     if stored.node != config.node {
         return Err(StartError::OtherNode { voted: stored.node, configured: config.node });
     }
-    match config.founders {
+    match config.initial_members {
         _ if stored.cluster.is_some() => Ok(()),
-        Founders::Listed if voted != configured => Err(StartError::OtherList { voted, configured }),
-        Founders::Expected(expected) if has_voted && voted.len() != expected.into() => {
+        InitialMembers::Listed if voted != configured => {
+            Err(StartError::OtherList { voted, configured })
+        }
+        InitialMembers::Expected(expected) if has_voted && voted.len() != expected.into() => {
             Err(StartError::OtherCount { voted, expected })
         }
-        Founders::Others if has_voted => Err(StartError::HasVoted { voted }),
+        InitialMembers::Others if has_voted => Err(StartError::HasVoted { voted }),
         _ => Ok(()),
     }
 }

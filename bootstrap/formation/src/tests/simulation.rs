@@ -4,9 +4,9 @@
 //! processes crash anywhere and before and after any write, and disks are lost where that can be
 //! survived. Then everything heals, but for a minority that may stay dead, and one cluster must have
 //! taken in all who are there. Nodes without a list know all addresses, and notice where nobody
-//! responds, as the driver does: if half of them can found a cluster, nothing else prevents a second one.
+//! responds, as the driver does: if half of them can form a cluster, nothing else prevents a second one.
 //!
-//! `CHRONIK_FOUNDING_SEED` replays a seed, `CHRONIK_FOUNDING_RUNS` says how many there are.
+//! `CHRONIK_FORMATION_SEED` replays a seed, `CHRONIK_FORMATION_RUNS` says how many there are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use wal::NodeId;
 
 use super::{config, directory, guessing, to_all, wanted};
-use crate::founding::{Founding, Mutation, Stage, StartError};
+use crate::formation::{Formation, Mutation, Stage, StartError};
 use crate::{Cluster, Config, Decision, Effects, Gaps, Message, Stored, TICK};
 
 const RUNS: usize = 200;
@@ -48,7 +48,7 @@ struct Plan {
     for_good: bool,
     /// The nodes know only how many they are, and where to say hello.
     guess: bool,
-    /// How many of them found the cluster then.
+    /// How many of them form the cluster then.
     expected: u16,
     /// This node begins with another list, and is corrected when everything heals.
     mistyped: Option<usize>,
@@ -57,7 +57,7 @@ struct Plan {
 
 struct Node {
     list: Vec<i32>,
-    machine: Option<Founding>,
+    machine: Option<Formation>,
     disk: Option<Stored>,
     starts: u8,
     generation: u8,
@@ -166,7 +166,7 @@ impl Simulation {
                 self.start(index);
             } else if node.join_ms.is_some_and(|join| join <= now) {
                 node.join_ms = None;
-                let joined = node.machine.as_mut().map(Founding::joined);
+                let joined = node.machine.as_mut().map(Formation::joined);
                 self.carry_out(index, joined.unwrap_or_default());
             } else if node.tick_ms <= now {
                 node.tick_ms = now + TICK.as_millis() as u64;
@@ -209,7 +209,7 @@ impl Simulation {
         };
         let own = Config { gaps, ..own };
         let (mut machine, effects) =
-            Founding::start(own, node.disk.clone()).expect("a sound configuration");
+            Formation::start(own, node.disk.clone()).expect("a sound configuration");
         machine.rules.mutation = self.plan.mutation;
         node.machine = Some(machine);
         self.carry_out(index, effects);
@@ -237,7 +237,7 @@ impl Simulation {
             self.send(index, message);
         }
         match effects.decision {
-            Some(Decision::Found(cluster)) => self.check(index, cluster),
+            Some(Decision::Form(cluster)) => self.check(index, cluster),
             Some(Decision::Join { cluster, .. }) => {
                 self.nodes[index].join_ms = Some(self.now_ms + 200);
                 self.check(index, cluster);
@@ -343,11 +343,11 @@ impl Simulation {
             return;
         }
         assert_eq!(*first, cluster, "node {} is in another cluster", index + 1);
-        let founders = match self.plan.guess {
+        let initial_members = match self.plan.guess {
             true => self.plan.expected.into(),
             false => self.nodes.len(),
         };
-        assert!(cluster.members.len() > founders / 2, "{cluster:?}");
+        assert!(cluster.members.len() > initial_members / 2, "{cluster:?}");
         if self.now_ms < TROUBLED_MS {
             let mistyped = self.plan.mistyped.map(|index| NodeId(index as i32 + 1));
             let strange = mistyped.is_some_and(|node| cluster.nodes().contains(node));
@@ -387,16 +387,16 @@ impl Simulation {
     /// A node that is gone for good, or its disk, had taken part without a list, or nodes that are not listed have voted with
     /// different lists. Only an operator can know that there is no cluster.
     fn is_stuck(&self) -> bool {
-        let running: Vec<&Founding> =
+        let running: Vec<&Formation> =
             self.nodes.iter().filter_map(|it| it.machine.as_ref()).collect();
         let voted = running.iter().filter(|machine| !machine.is_guess());
         let lists: BTreeSet<_> = voted.map(|machine| machine.list).collect();
-        let says = |machine: &&Founding| {
+        let says = |machine: &&Formation| {
             let troubles = machine.status().troubles;
             troubles.iter().any(|trouble| trouble.contains("start it again"))
         };
         let is_lost = self.plan.for_good || self.nodes.iter().any(|node| node.generation > 0);
-        let waits = |machine: &&Founding| self.plan.for_good && machine.may_be_incomplete();
+        let waits = |machine: &&Formation| self.plan.for_good && machine.may_be_incomplete();
         lists.len() > 1 || (is_lost && running.iter().any(|it| says(it) || waits(it)))
     }
 }
@@ -441,33 +441,33 @@ fn calm() -> Plan {
 
 #[test]
 fn random_histories_end_in_one_cluster() {
-    let only = std::env::var("CHRONIK_FOUNDING_SEED").ok().and_then(|seed| seed.parse().ok());
+    let only = std::env::var("CHRONIK_FORMATION_SEED").ok().and_then(|seed| seed.parse().ok());
     let seeds = match only {
         Some(seed) => seed..seed + 1,
-        None => 0..wanted("CHRONIK_FOUNDING_RUNS", RUNS) as u64,
+        None => 0..wanted("CHRONIK_FORMATION_RUNS", RUNS) as u64,
     };
-    let (mut founded_in_trouble, runs) = (0, seeds.end - seeds.start);
+    let (mut formed_in_trouble, runs) = (0, seeds.end - seeds.start);
     for seed in seeds {
         let plan = random_plan(&mut Rng::with_seed(seed));
-        let replay = format!("CHRONIK_FOUNDING_SEED={seed} replays this: {plan:?}");
+        let replay = format!("CHRONIK_FORMATION_SEED={seed} replays this: {plan:?}");
         let run = std::panic::AssertUnwindSafe(|| {
             let sim = Simulation::new(plan, seed).run();
             sim.check_end();
             sim.cluster.is_some_and(|cluster| cluster.members.len() < sim.nodes.len())
         });
         match std::panic::catch_unwind(run) {
-            Ok(partial) => founded_in_trouble += u64::from(partial),
+            Ok(partial) => formed_in_trouble += u64::from(partial),
             Err(panic) => {
                 eprintln!("{replay}");
                 std::panic::resume_unwind(panic);
             }
         }
     }
-    println!("{runs} histories, {founded_in_trouble} clusters founded without everybody");
-    assert!(only.is_some() || founded_in_trouble > runs / 20, "everybody is always there");
+    println!("{runs} histories, {formed_in_trouble} clusters founded without everybody");
+    assert!(only.is_some() || formed_in_trouble > runs / 20, "everybody is always there");
 }
 
-/// Of six nodes, three are to found a cluster.
+/// Of six nodes, three are to form a cluster.
 #[test]
 fn two_clusters_appear_if_silent_addresses_are_ignored() {
     let start_ms = vec![0, 0, 0, 2_000, 2_000, 2_000];
@@ -479,7 +479,7 @@ fn two_clusters_appear_if_silent_addresses_are_ignored() {
     Simulation::new(sound, seed).run().check_end();
 }
 
-/// Before and after each write of the whole founding, with a restart and without, with a list of peers and
+/// Before and after each write of the whole formation, with a restart and without, with a list of peers and
 /// without.
 #[test]
 fn a_crash_at_any_write_leaves_one_cluster() {
@@ -498,7 +498,7 @@ fn a_crash_at_any_write_leaves_one_cluster() {
 }
 
 #[test]
-fn a_calm_founding_takes_a_few_milliseconds_after_the_last_start() {
+fn a_calm_formation_takes_a_few_milliseconds_after_the_last_start() {
     let mut sim = Simulation::new(calm(), 1);
     while sim.cluster.is_none() {
         sim.step();
@@ -515,8 +515,8 @@ fn a_list_cannot_change_between_votes() {
     let voter = sim.nodes.iter().position(|node| node.machine.is_none()).expect("it crashed");
     let stored = sim.nodes[voter].disk.clone();
     let id = voter as i32 + 1;
-    let changed = Founding::start(config(id, &[1, 2, 3, 4], 0, 9), stored.clone());
+    let changed = Formation::start(config(id, &[1, 2, 3, 4], 0, 9), stored.clone());
     assert!(matches!(changed, Err(StartError::OtherList { .. })), "{changed:?}");
-    let renamed = Founding::start(config(id + 1, &[1, 2, 3, 4], 0, 9), stored);
+    let renamed = Formation::start(config(id + 1, &[1, 2, 3, 4], 0, 9), stored);
     assert!(matches!(renamed, Err(StartError::OtherDirectory)), "{renamed:?}");
 }

@@ -1,4 +1,4 @@
-//! The ballots: single-decree Paxos on the founding cluster.
+//! The ballots: single-decree Paxos on the initial cluster.
 //!
 //! Only the votes of a ballot's *electorate* count: the nodes that the proposer could reach, with
 //! their UUIDs. Voters remember these UUIDs, and refuse a ballot that contains another UUID for a
@@ -13,7 +13,7 @@ use wal::NodeId;
 
 use crate::cluster::{Cluster, Member};
 use crate::effects::Effects;
-use crate::founding::{Founding, Mutation, Stage};
+use crate::formation::{Formation, Mutation, Stage};
 use crate::gate::PeerState;
 use crate::message::{Body, Sender};
 use crate::peers::PeerSet;
@@ -24,7 +24,7 @@ use crate::stored::Ballot;
 pub(crate) struct Proposal {
     pub ballot: Ballot,
     pub electorate: BTreeMap<NodeId, Uuid>,
-    /// The same nodes, which are to be the founding members if nobody has voted before.
+    /// The same nodes, which are to be the initial members if nobody has voted before.
     pub members: Vec<Member>,
     /// The nodes that have promised to vote in this ballot and in no lower one.
     pub promised: PeerSet,
@@ -40,7 +40,7 @@ pub(crate) struct Proposal {
 /// The time limit of a ballot increases with at most this many failed ones.
 const FAILED_MAX: u8 = 4;
 
-impl Founding {
+impl Formation {
     /// Begins a ballot.
     pub(crate) fn propose(&mut self, electorate: BTreeMap<NodeId, Uuid>, out: &mut Effects) {
         let round = self.stored.promised.max(self.ahead).round + 1;
@@ -234,12 +234,12 @@ impl Founding {
         let me = self.config.node;
         let others: Vec<_> = cluster.nodes().iter().filter(|node| *node != me).collect();
         match cluster.names(me, self.config.uuid) {
-            true => self.found(cluster.clone(), out),
+            true => self.form(cluster.clone(), out),
             // An earlier proposer did not know this node.
             false => self.join(cluster.clone(), others.first().copied().unwrap_or(me), out),
         }
         for node in others {
-            let body = Body::Founded { cluster: cluster.clone(), founder: true };
+            let body = Body::Formed { cluster: cluster.clone(), is_initial_member: true };
             out.send.push((node, self.message(node, body)));
         }
     }

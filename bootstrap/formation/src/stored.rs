@@ -1,4 +1,4 @@
-//! The durable state of a node in a founding.
+//! The durable state of a node in a formation.
 //!
 //! It is stored in the file `founding` of the data directory, which is replaced atomically and exists
 //! from the first vote on. A node that has never voted can be started again with another id.
@@ -26,7 +26,7 @@ impl Ballot {
     pub(crate) const ROUND_MAX: u64 = 1 << 48;
 }
 
-/// The durable state of a node in a founding.
+/// The durable state of a node in a formation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stored {
     pub(crate) node: NodeId,
@@ -57,7 +57,7 @@ impl Stored {
         }
     }
 
-    /// For a node that has stood alone: it is the only founding member of a cluster with the id that it had.
+    /// For a node that has stood alone: it is the only initial member of a cluster with the id that it had.
     pub fn grown(config: &Config) -> Stored {
         let member =
             Member { node: config.node, uuid: config.uuid, address: config.address().clone() };
@@ -67,7 +67,7 @@ impl Stored {
     }
 
     /// After the loss of all other nodes: the same node in a cluster with a new id, of which it is the only
-    /// founding member. The others, should they return, are refused. `None` if it belongs to no cluster.
+    /// initial member. The others, should they return, are refused. `None` if it belongs to no cluster.
     pub fn alone(&self, id: Uuid, address: Address) -> Option<Stored> {
         let epoch = self.cluster.as_ref()?.epoch + 1;
         let member = Member { node: self.node, uuid: self.uuid, address };
@@ -75,7 +75,7 @@ impl Stored {
         Some(Stored { cluster, ..self.clone() })
     }
 
-    /// The cluster that the node belongs to, as it was founded.
+    /// The cluster that the node belongs to, as it was formed.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_ref()
     }

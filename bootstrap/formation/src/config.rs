@@ -1,4 +1,4 @@
-//! The founding settings of a node, and the mistakes in them that prevent its start.
+//! The formation settings of a node, and the mistakes in them that prevent its start.
 
 use std::collections::BTreeMap;
 
@@ -6,27 +6,27 @@ use thiserror::Error;
 use uuid::Uuid;
 use wal::NodeId;
 
-use crate::founding::Gaps;
+use crate::formation::Gaps;
 use crate::peers::{Address, Peer, PeerSet};
 
 /// The longest cluster name and host name, in bytes: one byte holds the length.
 const NAME_BYTES_MAX: usize = u8::MAX as usize;
 
-/// Who founds the cluster.
+/// Who forms the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Founders {
+pub enum InitialMembers {
     /// The peers, of which this node is one. Every node has the same list, so a majority is enough.
     Listed,
     /// This number of nodes, including this one. Only addresses are known beforehand, and they may be
     /// incomplete: all of the nodes must have found each other.
     Expected(u16),
-    /// All nodes that a directory names ([`crate::Founding::set_named`]). All of them must have the same view of it.
+    /// All nodes that a directory names ([`crate::Formation::set_named`]). All of them must have the same view of it.
     Named,
     /// Others: this node only joins a cluster that exists.
     Others,
 }
 
-/// The founding settings of one node.
+/// The formation settings of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
     /// Distinguishes clusters that can reach each other.
@@ -34,13 +34,13 @@ pub struct Config {
     pub node: NodeId,
     /// The UUID of this node's data directory, which must be durable already.
     pub uuid: Uuid,
-    pub founders: Founders,
-    /// The nodes that are known beforehand, including this one: all founding members if they are
+    pub initial_members: InitialMembers,
+    /// The nodes that are known beforehand, including this one: all initial members if they are
     /// listed, else this node alone.
     pub peers: Vec<Peer>,
     /// Those at the start.
     pub gaps: Gaps,
-    /// This node begins no founding before an operator asks for it ([`crate::Founding::release`]).
+    /// This node begins no formation before an operator asks for it ([`crate::Formation::release`]).
     pub manual: bool,
     /// A new random UUID at each start. It becomes the id of the cluster if this node's proposal
     /// succeeds.
@@ -90,7 +90,7 @@ impl Config {
     /// Refuses settings that cannot work.
     pub fn check(&self) -> Result<(), ConfigError> {
         check_length("cluster name", &self.cluster_name)?;
-        if let Founders::Expected(count @ (0 | 256..)) = self.founders {
+        if let InitialMembers::Expected(count @ (0 | 256..)) = self.initial_members {
             return Err(ConfigError::Expected { count });
         }
         check_peers(self.node, &self.peers)

@@ -1,4 +1,4 @@
-//! The state of a founding for operators: which nodes were found, which are missing, and what to
+//! The state of a formation for operators: which nodes were found, which are missing, and what to
 //! do.
 
 use std::fmt;
@@ -6,35 +6,35 @@ use std::fmt;
 use wal::NodeId;
 
 use crate::cluster::ClusterRef;
-use crate::config::Founders;
-use crate::founding::{Founding, Stage};
+use crate::config::InitialMembers;
+use crate::formation::{Formation, Stage};
 use crate::gate::PeerState;
 use crate::peers::{Address, PeerSet};
 
-/// The phase of a node that founds or joins a cluster.
+/// The phase of a node that forms or joins a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// Too few nodes take part.
     Waiting,
-    /// Enough nodes take part, and they agree on the founding members.
+    /// Enough nodes take part, and they agree on the initial members.
     Agreeing,
     /// The cluster exists, and this node is joining it.
     Joining(ClusterRef),
     Member(ClusterRef),
 }
 
-/// The status of a founding. `Display` prints several lines.
+/// The status of a formation. `Display` prints several lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     pub node: NodeId,
     pub phase: Phase,
     /// The nodes in this node's list of peers, or those that it has found.
     pub list: PeerSet,
-    /// How many founding members there are to be.
+    /// How many initial members there are to be.
     pub expected: usize,
-    /// Whether this node only joins a cluster that exists, and founds none.
+    /// Whether this node only joins a cluster that exists, and forms none.
     pub joins: bool,
-    /// Whether it founds one only when an operator asks for it.
+    /// Whether it forms one only when an operator asks for it.
     pub held: bool,
     /// How many of them must take part.
     pub needed: usize,
@@ -44,7 +44,7 @@ pub struct Status {
     pub troubles: Vec<String>,
 }
 
-impl Founding {
+impl Formation {
     pub fn status(&self) -> Status {
         let phase = match &self.stage {
             Stage::Waiting | Stage::Settling { .. } => Phase::Waiting,
@@ -62,8 +62,8 @@ impl Founding {
             node: self.config.node,
             phase,
             list: self.list,
-            expected: self.founders(),
-            joins: self.config.founders == Founders::Others,
+            expected: self.initial_members(),
+            joins: self.config.initial_members == InitialMembers::Others,
             held: self.is_held(),
             needed: self.needed(),
             peers: self.list.iter().filter_map(peer).collect(),

@@ -1,4 +1,4 @@
-//! Tests of the founding: every order of events in small, random ones in large, and single rules.
+//! Tests of the formation: every order of events in small, random ones in large, and single rules.
 
 mod codec;
 mod rules;
@@ -8,8 +8,8 @@ mod simulation;
 use uuid::Uuid;
 use wal::NodeId;
 
-use crate::founding::Rules;
-use crate::{Address, Config, Founders, Gaps, Message, Named, Peer, PeerSet, NAMED_MIN};
+use crate::formation::Rules;
+use crate::{Address, Config, Gaps, InitialMembers, Message, Named, Peer, PeerSet, NAMED_MIN};
 
 /// Periods of one tick: the shortest way to every situation.
 const SHORTEST: Rules = Rules {
@@ -39,7 +39,7 @@ fn config(node: i32, list: &[i32], generation: u8, start: u8) -> Config {
         cluster_name: "chronik".into(),
         node,
         uuid: directory(node, generation),
-        founders: Founders::Listed,
+        initial_members: InitialMembers::Listed,
         peers: peers.collect(),
         gaps: Gaps::default(),
         manual: false,
@@ -49,14 +49,17 @@ fn config(node: i32, list: &[i32], generation: u8, start: u8) -> Config {
     }
 }
 
-/// A node that knows only addresses, and how many founding members there are to be.
+/// A node that knows only addresses, and how many initial members there are to be.
 fn guessing(node: i32, expected: u16, generation: u8, start: u8) -> Config {
-    Config { founders: Founders::Expected(expected), ..config(node, &[node], generation, start) }
+    Config {
+        initial_members: InitialMembers::Expected(expected),
+        ..config(node, &[node], generation, start)
+    }
 }
 
-/// A node that takes the founding members from a directory.
+/// A node that takes the initial members from a directory.
 fn naming(node: i32, generation: u8, start: u8) -> Config {
-    Config { founders: Founders::Named, ..config(node, &[node], generation, start) }
+    Config { initial_members: InitialMembers::Named, ..config(node, &[node], generation, start) }
 }
 
 /// A view of a directory in which all nodes have responded.

@@ -3,7 +3,7 @@
 //! An event is a start, a tick, a crash with its restart, a lost disk, another view of the directory that
 //! names the nodes, or the arrival of any message that was ever sent:
 //! a message may come late, again and again, out of order, or never. Equal
-//! situations are met once. `CHRONIK_FOUNDING_STATES` says how many states each search visits.
+//! situations are met once. `CHRONIK_FORMATION_STATES` says how many states each search visits.
 //!
 //! A machine's step depends on the machine and the event only, so each is computed once, and a state
 //! is a handful of numbers.
@@ -15,12 +15,12 @@ use std::rc::Rc;
 use wal::NodeId;
 
 use super::{config, directory, guessing, naming, set, to_all, view, wanted, SHORTEST};
-use crate::founding::{Founding, Mutation, Rules, Stage};
+use crate::formation::{Formation, Mutation, Rules, Stage};
 use crate::{Ballot, Body, Cluster, Config, Effects, Message, PeerSet, Stored};
 
 /// Of each search in an ordinary run.
 const STATES: usize = 60_000;
-/// A healthy network founds a cluster within so many ticks from any state.
+/// A healthy network forms a cluster within so many ticks from any state.
 const HEALED_TICKS: usize = 40;
 
 /// What happens to one node.
@@ -41,7 +41,7 @@ enum Event {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Node {
     index: usize,
-    machine: Option<Founding>,
+    machine: Option<Formation>,
     disk: Option<Stored>,
     starts: u8,
     generation: u8,
@@ -57,7 +57,7 @@ struct State {
     /// What each node ever sent: the numbers of sets.
     sent: [u32; 3],
     /// The cluster that somebody belongs to, or belonged to; 0 for none.
-    founded: u32,
+    formed: u32,
     ticks_left: [u8; 3],
     crashes_left: [u8; 3],
     wipes_left: u8,
@@ -145,7 +145,7 @@ struct Scene {
     lists: &'static [&'static [i32]],
     /// The nodes know only how many they are, and where to say hello.
     guess: bool,
-    /// If there are any, a directory gives the founding members. Each node starts with the first of its views, and
+    /// If there are any, a directory gives the initial members. Each node starts with the first of its views, and
     /// may get any of them at any time.
     views: &'static [&'static [View]],
     /// The fewest nodes that a view must name.
@@ -192,11 +192,11 @@ impl Scene {
         !self.views.is_empty()
     }
 
-    fn start(&self, node: &Node) -> (Founding, Effects) {
+    fn start(&self, node: &Node) -> (Formation, Effects) {
         let rules = Rules { mutation: self.mutation, named_min: self.named_min, ..SHORTEST };
         let own = self.config(node.index, node.generation, node.starts);
         let (mut machine, effects) =
-            Founding::start_with(own, node.disk.clone(), rules).expect("a sound configuration");
+            Formation::start_with(own, node.disk.clone(), rules).expect("a sound configuration");
         if let Some([(nodes, is_steady), ..]) = self.views.get(node.index) {
             machine.set_named(view(nodes, *is_steady));
         }
@@ -245,7 +245,7 @@ impl Search {
         let mut state = State {
             nodes: [0; 3],
             sent: [0; 3],
-            founded: 0,
+            formed: 0,
             ticks_left: self.scene.ticks,
             crashes_left: self.scene.crashes,
             wipes_left: self.scene.wipes,
@@ -336,8 +336,8 @@ impl Search {
         state.ticks_left[index] -= u8::from(event == Event::Tick);
         state.crashes_left[index] -= u8::from(event == Event::Crash);
         state.wipes_left -= u8::from(event == Event::Wipe);
-        if state.founded == 0 {
-            state.founded = step.cluster;
+        if state.formed == 0 {
+            state.formed = step.cluster;
         }
         state
     }
@@ -405,7 +405,7 @@ impl Search {
             node.disk = Some(stored);
         }
         // A node whose view has changed must say so in hellos, and may lose touch with the others.
-        let has_other_view = |machine: &Founding| {
+        let has_other_view = |machine: &Formation| {
             let first = self.scene.views.get(node.index).map(|views| views[0]);
             first.is_some_and(|(nodes, is_steady)| machine.named != view(nodes, is_steady))
         };
@@ -445,8 +445,8 @@ impl Search {
             return Some("a vote without a steady view");
         }
         if let Stage::Member { cluster, .. } | Stage::Joining(cluster) = &machine.stage {
-            let founded = self.clusters.value(before.founded);
-            if founded.as_ref().as_ref().is_some_and(|founded| founded != cluster) {
+            let formed = self.clusters.value(before.formed);
+            if formed.as_ref().as_ref().is_some_and(|formed| formed != cluster) {
                 return Some("two clusters");
             }
             let list = |node: NodeId| set(self.scene.lists[node.0 as usize - 1]);
@@ -521,8 +521,8 @@ impl Search {
         }
     }
 
-    fn heal(&self, state: &State) -> Result<(), Vec<Founding>> {
-        let mut machines: Vec<Founding> = Vec::new();
+    fn heal(&self, state: &State) -> Result<(), Vec<Formation>> {
+        let mut machines: Vec<Formation> = Vec::new();
         let mut under_way = Vec::new();
         let count = self.scene.lists.len();
         for (index, node) in state.nodes[..count].iter().enumerate() {
@@ -545,7 +545,7 @@ impl Search {
                 under_way.extend(effects.send.into_iter().map(|(_, message)| message));
                 under_way.extend(to_all(effects.hello, count));
             }
-            let cluster = |machine: &Founding| match &machine.stage {
+            let cluster = |machine: &Formation| match &machine.stage {
                 Stage::Member { cluster, .. } | Stage::Joining(cluster) => Some(cluster.clone()),
                 _ => None,
             };
@@ -582,7 +582,7 @@ fn path(met: &[(State, u32, (usize, Event))]) -> Vec<(usize, Event)> {
 /// Searches a sound scene: nothing may go wrong, and every order of `depth` events must be tried.
 fn holds(what: &str, scene: Scene, depth: usize) {
     let mut search = Search::new(scene);
-    let found = search.run(wanted("CHRONIK_FOUNDING_STATES", STATES));
+    let found = search.run(wanted("CHRONIK_FORMATION_STATES", STATES));
     if let Some((violation, events)) = found.violation {
         let text = events.iter().map(|(index, event)| match event {
             Event::Arrival(number) => {
@@ -608,12 +608,12 @@ fn finds(scene: Scene, expected: &str) {
 }
 
 #[test]
-fn two_nodes_found_one_cluster_in_every_order_of_events() {
+fn two_nodes_form_one_cluster_in_every_order_of_events() {
     holds("two nodes", Scene { lists: TWO, ..SOUND }, 10);
 }
 
 #[test]
-fn three_nodes_found_one_cluster_in_every_order_of_events() {
+fn three_nodes_form_one_cluster_in_every_order_of_events() {
     holds("three nodes", SOUND, 9);
 }
 
@@ -631,7 +631,7 @@ fn a_lost_disk_never_votes_again() {
 }
 
 #[test]
-fn nodes_that_are_not_listed_found_one_cluster_in_every_order_of_events() {
+fn nodes_that_are_not_listed_form_one_cluster_in_every_order_of_events() {
     holds("two nodes without a list", Scene { lists: TWO, guess: true, ..SOUND }, 8);
     holds("three nodes without a list", Scene { guess: true, ..SOUND }, 6);
     let rivals = Scene { guess: true, ticks: [0, 0, 2], crashes: [0; 3], ..SOUND };
@@ -651,7 +651,7 @@ const OVERLAPPING: Scene = Scene {
     ..SOUND
 };
 
-/// The others can found a cluster with the promise of node 3, which then sees only itself.
+/// The others can form a cluster with the promise of node 3, which then sees only itself.
 const SHRINKING: Scene = Scene {
     views: &[STEADY, STEADY, &[ALL_STEADY, (&[3], true)]],
     named_min: 1,
@@ -662,7 +662,7 @@ const SHRINKING: Scene = Scene {
 };
 
 #[test]
-fn nodes_that_a_directory_names_found_one_cluster_in_every_order_of_events() {
+fn nodes_that_a_directory_names_form_one_cluster_in_every_order_of_events() {
     holds("a directory", Scene { views: &[STEADY; 3], ..SOUND }, 7);
     holds("records that appear", Scene { views: &[APPEARING; 3], acquainted: true, ..SOUND }, 5);
     const VANISHING: &[View] = &[ALL_STEADY, (&[1, 2], true)];
