@@ -30,7 +30,7 @@ pub(crate) const MEMBERSHIP_MAX_BYTES: usize = PREFIX_BYTES - DESCRIPTOR_BYTES;
 /// What an entry is. Only data takes offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum EntryKind {
-    /// The empty first entry of a leader's term. The `crc` of its descriptor is the mark of the term.
+    /// The empty first entry of a leader's term. The `crc` of its descriptor is the nonce of the term.
     Empty,
     /// Records.
     Data,

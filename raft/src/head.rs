@@ -7,8 +7,8 @@
 //!
 //! | position | bytes | field                                                     |
 //! |----------|-------|-----------------------------------------------------------|
-//! | 0        | 1     | format: 2, or 3 if there are marks (format level 2)       |
-//! | 1        | 1     | number of marks                                           |
+//! | 0        | 1     | format: 2, or 3 if there are nonces (format level 2)      |
+//! | 1        | 1     | number of nonces                                          |
 //! | 2        | 2     | 0                                                         |
 //! | 4        | 4     | length of the membership, little-endian                   |
 //! | 8        | 8     | term                                                      |
@@ -19,18 +19,18 @@
 //! | 44       | 4     | 0                                                         |
 //! | 48       | n     | membership (`eraftpb.ConfState`)                          |
 //! | 48 + n   | 16 t  | for each term: the term, and the index of its first entry |
-//! |          | 12 m  | the marks of the newest terms (`marks.rs`)                |
+//! |          | 12 m  | the nonces of the newest terms (`nonces.rs`)              |
 
 use bytes::Bytes;
 use prost::Message as _;
 use raft_proto::eraftpb::ConfState;
 use wal::{HardState, Index, ReplicaId, Term};
 
-use crate::marks::MARKS_MAX_BYTES;
+use crate::nonces::NONCES_MAX_BYTES;
 use crate::terms::{Terms, TERMS_MAX_BYTES};
 
 const FORMAT: u8 = 2;
-const FORMAT_WITH_MARKS: u8 = 3;
+const FORMAT_WITH_NONCES: u8 = 3;
 const FIXED_BYTES: usize = 48;
 /// The maximum number of replicas of a group, so that its membership fits into every log.
 pub const REPLICAS_MAX: usize = 64;
@@ -41,7 +41,7 @@ pub const HEAD_MAX_BYTES: usize = FIXED_BYTES
     + 11 * (2 * REPLICAS_MAX + META_REPLICAS_MAX)
     + 2
     + TERMS_MAX_BYTES
-    + MARKS_MAX_BYTES;
+    + NONCES_MAX_BYTES;
 
 /// Raft's part of a checkpoint.
 #[derive(Debug, Clone, PartialEq)]
@@ -67,7 +67,7 @@ pub enum HeadError {
     Short(usize),
     /// Written by another version of this program.
     #[error(
-        "the checkpoint has format {0}; this version supports {FORMAT} and {FORMAT_WITH_MARKS}"
+        "the checkpoint has format {0}; this version supports {FORMAT} and {FORMAT_WITH_NONCES}"
     )]
     Format(u8),
     /// The membership is not a valid `ConfState`.
@@ -84,9 +84,9 @@ impl RaftHead {
     pub fn encode(&self) -> Vec<u8> {
         let membership = self.membership.encode_to_vec();
         let mut bytes = Vec::with_capacity(FIXED_BYTES + membership.len() + 64);
-        let marks = self.terms.marks().count();
-        let format = if marks == 0 { FORMAT } else { FORMAT_WITH_MARKS };
-        bytes.extend_from_slice(&[format, marks, 0, 0]);
+        let nonces = self.terms.nonces().count();
+        let format = if nonces == 0 { FORMAT } else { FORMAT_WITH_NONCES };
+        bytes.extend_from_slice(&[format, nonces, 0, 0]);
         bytes.extend_from_slice(&(membership.len() as u32).to_le_bytes());
         let HardState { term, vote, commit } = self.hard_state;
         for number in [term.0, vote.0, commit.0, self.membership_index.0] {
@@ -103,7 +103,7 @@ impl RaftHead {
 /// Splits the body of a checkpoint record into Raft's head and the machine's bytes.
 pub fn decode_checkpoint(body: &Bytes) -> Result<(RaftHead, Bytes), HeadError> {
     let short = || HeadError::Short(body.len());
-    if body.first().is_some_and(|format| ![FORMAT, FORMAT_WITH_MARKS].contains(format)) {
+    if body.first().is_some_and(|format| ![FORMAT, FORMAT_WITH_NONCES].contains(format)) {
         return Err(HeadError::Format(body[0]));
     }
     let fixed: &[u8; FIXED_BYTES] =
@@ -116,8 +116,8 @@ pub fn decode_checkpoint(body: &Bytes) -> Result<(RaftHead, Bytes), HeadError> {
     if body.len() - end < count as usize * 16 {
         return Err(short());
     }
-    let marks = if fixed[0] == FORMAT { 0 } else { fixed[1] };
-    let (terms, rest) = Terms::split_from(&body[end..], count, marks).ok_or(HeadError::Terms)?;
+    let nonces = if fixed[0] == FORMAT { 0 } else { fixed[1] };
+    let (terms, rest) = Terms::split_from(&body[end..], count, nonces).ok_or(HeadError::Terms)?;
     let head = RaftHead {
         hard_state: HardState {
             term: Term(number(8)),
@@ -156,7 +156,7 @@ mod tests {
         };
         let mut terms = Terms::since(Index(1), Term(1));
         (2..=5_000).for_each(|at| terms.push(Index(at), Term(at)));
-        (2..=5_000).for_each(|at| terms.marks_mut().push(Term(at), 7));
+        (2..=5_000).for_each(|at| terms.nonces_mut().push(Term(at), 7));
         let longest = RaftHead { membership, terms: terms.up_to(Index(5_000)), ..head() };
         let bytes = longest.encode();
         assert_eq!(decode_checkpoint(&bytes.clone().into()), Ok((longest, Bytes::new())));

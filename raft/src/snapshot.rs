@@ -7,12 +7,12 @@
 //! | position  | bytes | field                                                     |
 //! |-----------|-------|-----------------------------------------------------------|
 //! | 0         | 1     | format: 1                                                 |
-//! | 1         | 1     | number of marks; 0 below format level 2                   |
+//! | 1         | 1     | number of nonces; 0 below format level 2                  |
 //! | 2         | 2     | 0                                                         |
 //! | 4         | 4     | number of terms, little-endian                            |
 //! | 8         | 8     | index of the newest membership change                     |
 //! | 16        | 16 t  | for each term: the term, and the index of its first entry |
-//! | 16 + 16 t | 12 m  | the marks of the newest terms (`marks.rs`)                |
+//! | 16 + 16 t | 12 m  | the nonces of the newest terms (`nonces.rs`)              |
 //! |           |       | manifest                                                  |
 
 use bytes::Bytes;
@@ -37,7 +37,7 @@ pub(crate) struct SnapshotHead {
 impl SnapshotHead {
     pub(crate) fn join(&self, manifest: &[u8]) -> Bytes {
         let mut bytes = Vec::with_capacity(FIXED_BYTES + 64 + manifest.len());
-        bytes.extend_from_slice(&[FORMAT, self.terms.marks().count(), 0, 0]);
+        bytes.extend_from_slice(&[FORMAT, self.terms.nonces().count(), 0, 0]);
         bytes.extend_from_slice(&self.terms.count().to_le_bytes());
         bytes.extend_from_slice(&self.membership_index.0.to_le_bytes());
         self.terms.encode_into(&mut bytes);
@@ -48,13 +48,13 @@ impl SnapshotHead {
     /// Splits the data into the head and the manifest.
     pub(crate) fn split(data: &Bytes) -> Option<(SnapshotHead, Bytes)> {
         let (fixed, rest) = data.split_first_chunk::<FIXED_BYTES>()?;
-        let marks = fixed[1];
-        if fixed[..4] != [FORMAT, marks, 0, 0] {
+        let nonces = fixed[1];
+        if fixed[..4] != [FORMAT, nonces, 0, 0] {
             return None;
         }
         let count = u32::from_le_bytes(std::array::from_fn(|byte| fixed[4 + byte]));
         let membership_index = u64::from_le_bytes(std::array::from_fn(|byte| fixed[8 + byte]));
-        let (terms, manifest) = Terms::split_from(rest, count, marks)?;
+        let (terms, manifest) = Terms::split_from(rest, count, nonces)?;
         let head = SnapshotHead { membership_index: Index(membership_index), terms };
         Some((head, data.slice(data.len() - manifest.len()..)))
     }

@@ -13,7 +13,7 @@
 
 use wal::{Index, Term};
 
-use crate::marks::Marks;
+use crate::nonces::Nonces;
 
 const ITEM_BYTES: usize = 16;
 
@@ -24,12 +24,12 @@ pub(crate) const TERMS_MAX_BYTES: usize = TERMS_MAX * ITEM_BYTES;
 
 /// The terms of a log. Invariant: never empty; terms and indexes rise from item to item.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Terms(Vec<(Term, Index)>, Marks);
+pub struct Terms(Vec<(Term, Index)>, Nonces);
 
 impl Terms {
     /// The terms of a log that begins with the entry at `index`.
     pub fn since(index: Index, term: Term) -> Terms {
-        Terms(vec![(term, index)], Marks::default())
+        Terms(vec![(term, index)], Nonces::default())
     }
 
     /// The first entry whose term is known.
@@ -52,11 +52,11 @@ impl Terms {
         }
     }
 
-    pub(crate) fn marks(&self) -> &Marks {
+    pub(crate) fn nonces(&self) -> &Nonces {
         &self.1
     }
 
-    pub(crate) fn marks_mut(&mut self) -> &mut Marks {
+    pub(crate) fn nonces_mut(&mut self) -> &mut Nonces {
         &mut self.1
     }
 
@@ -91,8 +91,8 @@ impl Terms {
     /// The terms of the log up to its entry `index`: the newest ones if there are too many.
     pub(crate) fn up_to(&self, index: Index) -> Terms {
         let end = self.0.partition_point(|(_, first)| *first <= index);
-        let marks = self.1.up_to(self.of(index).unwrap_or_default());
-        Terms(self.0[end.saturating_sub(TERMS_MAX)..end].to_vec(), marks)
+        let nonces = self.1.up_to(self.of(index).unwrap_or_default());
+        Terms(self.0[end.saturating_sub(TERMS_MAX)..end].to_vec(), nonces)
     }
 
     pub(crate) fn count(&self) -> u32 {
@@ -107,9 +107,9 @@ impl Terms {
         self.1.encode_into(bytes);
     }
 
-    /// Decodes `count` terms and the marks after them from the beginning of the bytes. `None` if there
+    /// Decodes `count` terms and the nonces after them from the beginning of the bytes. `None` if there
     /// are too few bytes, or if the terms do not rise.
-    pub(crate) fn split_from(bytes: &[u8], count: u32, marks: u8) -> Option<(Terms, &[u8])> {
+    pub(crate) fn split_from(bytes: &[u8], count: u32, nonces: u8) -> Option<(Terms, &[u8])> {
         let length = (count as usize).checked_mul(ITEM_BYTES)?;
         let (items, rest) = bytes.split_at_checked(length)?;
         let number = |item: &[u8], at: usize| {
@@ -121,8 +121,8 @@ impl Terms {
             .iter()
             .map(|item| (Term(number(item, 0)), Index(number(item, 8))))
             .collect();
-        let (marks, rest) = Marks::split_from(rest, marks)?;
-        (rise(&terms) && !terms.is_empty()).then_some((Terms(terms, marks), rest))
+        let (nonces, rest) = Nonces::split_from(rest, nonces)?;
+        (rise(&terms) && !terms.is_empty()).then_some((Terms(terms, nonces), rest))
     }
 
     /// Whether these can be the terms of a log whose last entry has this index and term.
@@ -191,7 +191,7 @@ mod tests {
     #[test]
     fn a_short_list_is_completed_with_older_terms() {
         let item = |term, index| (Term(term), Index(index));
-        let short = Terms(vec![item(6, 8), item(9, 9)], Marks::default());
+        let short = Terms(vec![item(6, 8), item(9, 9)], Nonces::default());
         for wrong in [
             vec![],
             vec![item(5, 5)],

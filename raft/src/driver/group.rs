@@ -95,8 +95,8 @@ pub(crate) struct Turn<'a> {
     pub(super) full_disks: Option<&'a Absences>,
     pub options: &'a DriverOptions,
     pub is_stalled: bool,
-    /// New leaders give their terms a mark.
-    pub marks_terms: bool,
+    /// New leaders give their terms a nonce.
+    pub uses_term_nonces: bool,
     pub broken: Broken,
 }
 

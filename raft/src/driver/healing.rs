@@ -5,10 +5,10 @@ use wal::{GroupId, Owner, ReplicaId, Term};
 use super::{Driver, Group, Member};
 
 impl Driver {
-    /// From now on new leaders give their terms a mark, by which a second history is recognised. All
+    /// From now on new leaders give their terms a nonce, by which a second history is recognised. All
     /// replicas must support format level 2.
-    pub(crate) fn mark_terms(&mut self) {
-        self.marks_terms = true;
+    pub(crate) fn enable_term_nonces(&mut self) {
+        self.uses_term_nonces = true;
     }
 
     /// Makes a replica the only voter of its group, unless it has entries of a later term than this one. To be

@@ -19,7 +19,7 @@ use wal::{FrameNumber, Index, Pointer, Term};
 use super::fetched::Fetched;
 use super::journal::Placed;
 use crate::entry::{self, Descriptor, EntryKind, DESCRIPTOR_BYTES};
-use crate::marks::Marks;
+use crate::nonces::Nonces;
 use crate::snapshot::SnapshotHead;
 use crate::terms::Terms;
 use crate::{ArchiveRef, Payload, StagedBytes};
@@ -235,8 +235,8 @@ impl GroupLog {
         }
     }
 
-    pub(crate) fn marks(&self) -> &Marks {
-        self.terms.marks()
+    pub(crate) fn nonces(&self) -> &Nonces {
+        self.terms.nonces()
     }
 
     /// The terms of the log up to `index`, for a checkpoint there.
@@ -290,7 +290,7 @@ impl GroupLog {
             self.last_term = Some((index, term));
         }
         if kind == EntryKind::Empty {
-            self.terms.marks_mut().push(term, descriptor.crc);
+            self.terms.nonces_mut().push(term, descriptor.crc);
         }
         if kind == EntryKind::Membership {
             self.last_change = index;

@@ -104,8 +104,8 @@ pub struct Driver {
     hurried: BTreeSet<GroupId>,
     budgets: BTreeMap<u32, feeding::Budget>,
     full_disks: Absences,
-    /// See [`Driver::mark_terms`].
-    marks_terms: bool,
+    /// See [`Driver::enable_term_nonces`].
+    uses_term_nonces: bool,
     /// Payload bytes proposed to groups whose followers are sent archived entries.
     written_behind_bytes: u64,
     /// What archives have ever read for followers.
@@ -146,7 +146,7 @@ impl Driver {
             hurried: BTreeSet::new(),
             budgets: BTreeMap::new(),
             full_disks: Absences::default(),
-            marks_terms: false,
+            uses_term_nonces: false,
             written_behind_bytes: 0,
             read_behind_bytes: 0,
             is_stalled: false,
@@ -745,7 +745,7 @@ impl Driver {
             full_disks: (!self.hurried.contains(&group.owner().group)).then_some(&self.full_disks),
             options: &self.options,
             is_stalled: self.is_stalled,
-            marks_terms: self.marks_terms,
+            uses_term_nonces: self.uses_term_nonces,
             broken: self.broken,
         };
         act(group, &mut turn).map(Some)

@@ -7,9 +7,9 @@ use wal::{GroupId, Owner, ReplicaId, Term};
 use super::Groups;
 
 impl Groups {
-    /// See [`crate::driver::Driver::mark_terms`].
-    pub fn mark_terms(&self) {
-        self.inner.driver.borrow_mut().mark_terms();
+    /// See [`crate::driver::Driver::enable_term_nonces`].
+    pub fn enable_term_nonces(&self) {
+        self.inner.driver.borrow_mut().enable_term_nonces();
     }
 
     /// See [`crate::driver::Driver::rule_alone`].

@@ -100,7 +100,7 @@ impl Group {
         self.rejoin(message);
         let max_bytes = self.message_max_bytes;
         let mut send = |part: &mut Message| {
-            self.add_marks(part);
+            self.add_nonces(part);
             self.ask_for_receipt(part);
             self.send(part, turn.sending, turn.effects);
         };

@@ -199,7 +199,7 @@ impl Group {
         let leads = self.raw.raft.state == StateRole::Leader && term.0 == self.raw.raft.term;
         if leads && self.led.0 != term.0 {
             self.led = (term.0, index);
-            if turn.marks_terms && kind == EntryKind::Empty {
+            if turn.uses_term_nonces && kind == EntryKind::Empty {
                 descriptor.crc = ((turn.random)() as u32).max(1);
             }
             // It does not know yet which of its entries are committed.

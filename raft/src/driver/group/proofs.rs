@@ -45,13 +45,15 @@ impl Group {
     /// The term in which a leader's log differs from what this replica must keep. A leader has all committed
     /// entries, and a term has one leader.
     fn proof_of_fork(&self, append: &Message) -> Option<Corruption> {
-        let (log, marks) = (&self.raw.raft.raft_log, self.log().marks());
+        let (log, nonces) = (&self.raw.raft.raft_log, self.log().nonces());
         if append.term < self.raw.raft.term {
             return None;
         }
         let (before, own) = (append.reject_hint as u32, (append.reject_hint >> 32) as u32);
-        let marked = [(append.log_term, before), (append.term, own)];
-        let other = marked.into_iter().find(|(term, mark)| marks.contradict(Term(*term), *mark));
+        let nonces_of_leader = [(append.log_term, before), (append.term, own)];
+        let other = nonces_of_leader
+            .into_iter()
+            .find(|(term, nonce)| nonces.contradict(Term(*term), *nonce));
         let replaced = || {
             let entries = append.entries.iter().map(|entry| (entry.index, entry.term));
             let places = std::iter::once((append.index, append.log_term)).chain(entries);
@@ -65,18 +67,18 @@ impl Group {
         Some(Corruption::Diverged { term: Term(term) })
     }
 
-    /// Adds the marks of the leader's term, and of the entry before the new ones. raft-rs does not use the field
-    /// `reject_hint` of an append, and has made the leader's first entry without a mark.
-    pub(super) fn add_marks(&self, append: &mut Message) {
-        let marks = self.log().marks();
-        let (before, own) = (marks.of(Term(append.log_term)), marks.of(Term(append.term)));
+    /// Adds the nonces of the leader's term, and of the entry before the new ones. raft-rs does not use the field
+    /// `reject_hint` of an append, and has made the leader's first entry without a nonce.
+    pub(super) fn add_nonces(&self, append: &mut Message) {
+        let nonces = self.log().nonces();
+        let (before, own) = (nonces.of(Term(append.log_term)), nonces.of(Term(append.term)));
         append.reject_hint = u64::from(own) << 32 | u64::from(before);
         let is_first = |entry: &&mut Entry| {
             entry.data.is_empty() && entry.entry_type() == EntryType::EntryNormal
         };
         for entry in append.entries.iter_mut().filter(is_first) {
             let descriptor =
-                Descriptor { crc: marks.of(Term(entry.term)), ..Descriptor::default() };
+                Descriptor { crc: nonces.of(Term(entry.term)), ..Descriptor::default() };
             entry.data = data(EntryKind::Empty, &descriptor, Bytes::new);
         }
     }

@@ -62,7 +62,7 @@ impl Broker {
         network.demand_level(level);
         self.nodes().format_level().set(level.max(self.nodes().format_level().get()));
         if level >= HEALING_LEVEL {
-            self.groups().mark_terms();
+            self.groups().enable_term_nonces();
             if self.options().healing.replace_nodes {
                 network.hear_successors();
             }
