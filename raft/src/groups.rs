@@ -325,7 +325,7 @@ impl Groups {
         self.wake();
     }
 
-    /// Says which replicas are on nodes that are down: the others of their groups may rest without them. When
+    /// Says which replicas are on nodes that are down: the others of their groups may quiesce without them. When
     /// such a node is back, its groups must be woken. Can be set once.
     pub fn note_absences(&self, is_absent: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
         self.inner.driver.borrow_mut().note_absences(is_absent);
@@ -336,7 +336,7 @@ impl Groups {
         self.inner.driver.borrow_mut().limit_proposals(max_bytes);
     }
 
-    /// Releases memory that only a busy group needs. Groups that come to rest do so themselves.
+    /// Releases memory that only a busy group needs. Groups that quiesce do so themselves.
     pub fn release_memory(&self, group: GroupId) {
         self.inner.driver.borrow_mut().release_memory(group);
     }
@@ -509,13 +509,13 @@ impl Groups {
         self.inner.driver.borrow().status(group)
     }
 
-    /// Whether a group rests: nothing has happened in it for a while, and its replicas exchange no
+    /// Whether a group is quiesced: nothing has happened in it for a while, and its replicas exchange no
     /// heartbeats.
-    pub fn rests(&self, group: GroupId) -> bool {
-        self.inner.driver.borrow().rests(group)
+    pub fn is_quiesced(&self, group: GroupId) -> bool {
+        self.inner.driver.borrow().is_quiesced(group)
     }
 
-    /// The groups with several replicas that do not rest.
+    /// The groups with several replicas that are not quiesced.
     pub fn awake(&self) -> Vec<GroupId> {
         self.inner.driver.borrow().awake()
     }

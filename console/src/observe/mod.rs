@@ -1,7 +1,7 @@
 //! The figures that Kafka's requests do not give: rates, lag in seconds, and their history.
 //!
 //! Each node watches itself, also while no console is open, so that the charts have a past. It only
-//! reads counters, in small steps behind all other tasks, and wakes no resting Raft group. The node
+//! reads counters, in small steps behind all other tasks, and wakes no quiesced Raft group. The node
 //! that a console asks collects the reports of all nodes into a survey. On shard 0.
 
 pub(crate) mod groups;

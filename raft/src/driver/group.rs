@@ -29,11 +29,11 @@ mod output;
 mod oversized;
 mod pace;
 mod proofs;
+mod quiescence;
 mod reads;
 mod receipts;
 mod recent;
 mod records;
-mod rest;
 mod revival;
 mod staged;
 mod stall;
@@ -54,17 +54,17 @@ use self::install::Install;
 use self::messages::Held;
 use self::output::InFlight;
 pub(crate) use self::pace::Load;
+use self::quiescence::{Quiescence, Received};
 use self::reads::Reads;
 use self::receipts::Receipts;
 use self::recent::Recent;
 use self::records::{RecordNumber, Records};
-use self::rest::{Received, Rest};
 use self::transfer::Transfer;
 use super::effects::{Call, Effects, MachineRef};
 use super::journal::{Journal, JournalError};
 use super::log::{GroupLog, Slices};
+use super::quiescence::Absences;
 use super::recover::Recovered;
-use super::rest::Absences;
 use super::sending::Sending;
 use super::{Broken, DriverOptions, ProposeError};
 use crate::entry::{self, Descriptor, EntryKind};
@@ -174,17 +174,17 @@ pub(crate) struct Group {
     pub is_unusual: bool,
     /// The wheel in which it is (`ticks.rs`).
     pub lane: Option<u8>,
-    /// It has had entries since its last rest, or was told to campaign.
+    /// It has had entries since it last quiesced, or was told to campaign.
     pub is_active: bool,
     /// Counts the calls of [`Group::extend_timeouts`].
     extended_ticks: u8,
     /// The last entry at the previous tick of a leader.
     last_at_tick: u64,
     /// It exchanges no heartbeats and needs no ticks.
-    rests: bool,
-    rest: Rest,
-    /// See [`DriverOptions::rest_ticks`].
-    rest_ticks: usize,
+    is_quiesced: bool,
+    quiescence: Quiescence,
+    /// See [`DriverOptions::quiesce_ticks`].
+    quiesce_ticks: usize,
 }
 
 impl Group {
@@ -250,9 +250,9 @@ impl Group {
             is_active: false,
             extended_ticks: 0,
             last_at_tick: u64::MAX,
-            rests: false,
-            rest: Rest::new(absences),
-            rest_ticks: options.rest_ticks,
+            is_quiesced: false,
+            quiescence: Quiescence::new(absences),
+            quiesce_ticks: options.quiesce_ticks,
         };
         group.campaign = group.is_sole_voter();
         group
@@ -265,7 +265,7 @@ impl Group {
     /// Whether the group needs ticks. A replica without others needs them only until it is elected.
     pub(crate) fn needs_ticks(&self) -> bool {
         let decides_alone = self.is_alone() && self.raw.raft.state == StateRole::Leader;
-        !self.rests && !decides_alone
+        !self.is_quiesced && !decides_alone
     }
 
     // Events.
@@ -359,7 +359,7 @@ impl Group {
     }
 
     /// Handles a message from another replica, which [`crate::transport`] has checked. `payloads`
-    /// has one payload per entry. Returns `false` if the message must end the replica's rest.
+    /// has one payload per entry. Returns `false` if the message must wake the replica.
     pub(crate) fn step(
         &mut self,
         mut message: Message,
@@ -404,7 +404,7 @@ impl Group {
             tracing::debug!(owner = %self.owner, %error, ?kind, "raft-rs has refused a message");
         }
         self.redraw(random);
-        self.rests_after(received)
+        self.quiesces_after(received)
     }
 
     pub(crate) fn report_unreachable(&mut self, replica: ReplicaId) {

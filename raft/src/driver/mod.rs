@@ -18,9 +18,9 @@ mod healing;
 mod journal;
 mod log;
 mod logger;
+mod quiescence;
 mod receipts;
 mod recover;
-mod rest;
 mod sending;
 mod space;
 mod status;
@@ -47,9 +47,9 @@ pub(crate) use group::Pending;
 use group::{Group, Load, Turn, WantedEntries};
 pub(crate) use journal::WalJournal;
 pub use journal::{Journal, JournalError, Placed};
+use quiescence::Absences;
 pub(crate) use recover::known_membership;
 pub use recover::{is_voter, Fence};
-use rest::Absences;
 use sending::Sending;
 use ticks::Ticks;
 pub(crate) use ticks::FEW_GROUPS;
@@ -302,7 +302,7 @@ impl Driver {
             self.written_behind_bytes += load.uncommitted_bytes - self.load.uncommitted_bytes;
         }
         self.load = load;
-        self.end_rest(key);
+        self.unquiesce(key);
         self.queue_ordinary(key);
         Ok(placed)
     }
@@ -382,7 +382,7 @@ impl Driver {
             self.checksums.refusals += 1;
         }
         if !group_at(&mut self.members, key)?.step(message, payloads, &mut self.random) {
-            self.end_rest(key);
+            self.unquiesce(key);
         }
         self.queue_ordinary(key);
         self.note_if_overtaken(key);
@@ -688,11 +688,11 @@ impl Driver {
 
     /// Marks a group that had an event: the next turn handles it, and it ticks again.
     fn wake(&mut self, key: usize) {
-        self.end_rest(key);
+        self.unquiesce(key);
         self.queue(key);
     }
 
-    fn end_rest(&mut self, key: usize) {
+    fn unquiesce(&mut self, key: usize) {
         if let Some(greeting) = group_at(&mut self.members, key).and_then(Group::wake) {
             self.effects.messages.push(greeting);
         }

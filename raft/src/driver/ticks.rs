@@ -2,9 +2,9 @@
 //!
 //! Heartbeats and elections cost CPU time, and a lack of it must not cause more of them. So:
 //! - Each step has a budget. If a slot of the wheel needs more, time passes more slowly for its groups.
-//! - Groups that have had entries since their last rest have a wheel and a budget of their own.
+//! - Groups that have had entries since they last quiesced have a wheel and a budget of their own.
 //!   Thousands of idle groups that a restart has woken do not delay them.
-//! - On an overloaded shard, idle groups return to rest sooner.
+//! - On an overloaded shard, idle groups quiesce again sooner.
 //! - While any node is overloaded, election timeouts are longer, unless the leader's node is down.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -31,8 +31,8 @@ const TIMEOUT_FACTOR: u8 = 4;
 pub(super) struct Ticks {
     /// For idle groups, and for active ones.
     lanes: [Lane; 2],
-    /// See [`Driver::take_rested`].
-    rested: BTreeSet<usize>,
+    /// See [`Driver::take_quiesced`].
+    quiesced: BTreeSet<usize>,
     /// See [`Driver::set_extended_timeouts`].
     extends_timeouts: bool,
     suspects_leaders: bool,
@@ -93,7 +93,7 @@ impl Driver {
 
     pub(super) fn place_in_wheel(&mut self, key: usize) {
         let Some(group) = group_at(&mut self.members, key) else { return };
-        if group.rests() {
+        if group.is_quiesced() {
             group.is_active = false;
             group.release_memory();
         }
@@ -104,7 +104,10 @@ impl Driver {
         self.ticks.remove(key);
         match lane {
             Some(lane) => self.ticks.lanes[usize::from(lane)].wheel.insert(key),
-            None => self.ticks.rested.extend((group.rests() && group.is_leader()).then_some(key)),
+            None => self
+                .ticks
+                .quiesced
+                .extend((group.is_quiesced() && group.is_leader()).then_some(key)),
         }
     }
 
@@ -144,14 +147,14 @@ impl Driver {
         self.groups_at(self.ticks.lanes.iter().flat_map(|lane| lane.wheel.members()))
     }
 
-    /// Those of them that have had entries since their last rest.
+    /// Those of them that have had entries since they last quiesced.
     pub(crate) fn active(&self) -> Vec<GroupId> {
         self.groups_at(self.ticks.lanes[1].wheel.members())
     }
 
-    /// The groups whose leaders here have come to rest since the last call.
-    pub(crate) fn take_rested(&mut self) -> Vec<GroupId> {
-        let keys = std::mem::take(&mut self.ticks.rested);
+    /// The groups whose leaders here have quiesced since the last call.
+    pub(crate) fn take_quiesced(&mut self) -> Vec<GroupId> {
+        let keys = std::mem::take(&mut self.ticks.quiesced);
         self.groups_at(keys.into_iter())
     }
 

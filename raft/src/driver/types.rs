@@ -14,10 +14,10 @@ pub struct DriverOptions {
     pub election_ticks: usize,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: usize,
-    /// Ticks without an event after which a group rests: its replicas exchange no heartbeats until
-    /// something happens. 0 if groups never rest. Otherwise the caller must watch the other nodes
+    /// Ticks without an event after which a group quiesces: its replicas exchange no heartbeats until
+    /// something happens. 0 if groups never quiesce. Otherwise the caller must watch the other nodes
     /// ([`super::Driver::wake_all`]).
-    pub rest_ticks: usize,
+    pub quiesce_ticks: usize,
     /// The maximum payload bytes of one append message. A single larger entry is allowed.
     pub message_max_bytes: u64,
     /// The maximum number of unacknowledged append messages to one follower.
@@ -57,7 +57,7 @@ impl Default for DriverOptions {
         DriverOptions {
             election_ticks: 10,
             heartbeat_ticks: 2,
-            rest_ticks: 0,
+            quiesce_ticks: 0,
             message_max_bytes: 1 << 20,
             messages_in_flight_max: 32,
             in_flight_max_bytes: 32 << 20,

@@ -1,7 +1,7 @@
 //! The tick wheel: which groups need ticks, spread over one tick interval.
 //!
 //! Groups that need no ticks are not in the wheel and cost nothing: sole voters that lead, and
-//! groups that rest, and fenced ones. While the wheel is empty, no timer runs. Each turn of a slot is one
+//! quiesced groups, and fenced ones. While the wheel is empty, no timer runs. Each turn of a slot is one
 //! tick for its groups, so ticks that were missed while the shard stalled are not repeated. Pure;
 //! the driver chooses the keys.
 

@@ -79,14 +79,14 @@ impl Groups {
         self.inner.driver.borrow().idle_awake_count()
     }
 
-    /// The groups that have had entries since their last rest.
+    /// The groups that have had entries since they last quiesced.
     pub fn active(&self) -> Vec<GroupId> {
         self.inner.driver.borrow().active()
     }
 
-    /// The groups whose leaders here have come to rest since the last call.
-    pub fn take_rested(&self) -> Vec<GroupId> {
-        self.inner.driver.borrow_mut().take_rested()
+    /// The groups whose leaders here have quiesced since the last call.
+    pub fn take_quiesced(&self) -> Vec<GroupId> {
+        self.inner.driver.borrow_mut().take_quiesced()
     }
 
     /// Wakes a group if it is quiesced.

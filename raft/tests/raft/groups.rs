@@ -676,7 +676,7 @@ impl Outbound for Beside {
     }
 }
 
-/// Replicas 1 to 3 of group 1, which has elected a leader and rests.
+/// Replicas 1 to 3 of group 1, which has elected a leader and is quiesced.
 async fn three_replicas(shard: &Shard) -> Vec<Groups> {
     let model = Rc::default();
     let replicas = Rc::new(RefCell::new(Vec::new()));
@@ -684,7 +684,7 @@ async fn three_replicas(shard: &Shard) -> Vec<Groups> {
         let dir = shard.create_dir(&format!("/data/wal{number}")).await.expect("a folder");
         let identity = Identity { node: [number as u8; 16], shard: ShardId(0), generation: 1 };
         let (wal, _) = Wal::open(shard, dir, small_log(), identity).await.expect("a log");
-        let driver = DriverOptions { rest_ticks: 5, ..DriverOptions::default() };
+        let driver = DriverOptions { quiesce_ticks: 5, ..DriverOptions::default() };
         let options = GroupsOptions { driver, ..GroupsOptions::default() };
         let groups = Groups::new(shard, wal, options);
         let voters = [1, 2, 3].map(ReplicaId);
@@ -698,7 +698,7 @@ async fn three_replicas(shard: &Shard) -> Vec<Groups> {
     let replicas = replicas.borrow().clone();
     replicas.iter().for_each(Groups::start);
     shard.sleep(Duration::from_secs(20)).await;
-    assert!(replicas.iter().all(|groups| groups.rests(GroupId(1))));
+    assert!(replicas.iter().all(|groups| groups.is_quiesced(GroupId(1))));
     replicas
 }
 
@@ -706,7 +706,7 @@ fn leads(groups: &Groups) -> bool {
     groups.status(GroupId(1)).is_some_and(|it| it.is_leader)
 }
 
-/// A leader is fenced while its group rests, and nothing else happens on its shard.
+/// A leader is fenced while its group is quiesced, and nothing else happens on its shard.
 #[test]
 fn the_followers_of_a_fenced_leader_elect_another_one() {
     rt::sim::run(1, |shard| async move {

@@ -52,7 +52,7 @@ pub use crate::shard::start_error::StartError;
 /// The capacity of all channels from one shard together. Calls that wait for a channel travel as one message.
 const CHANNELS_MESSAGES: usize = 4096;
 /// A group in which nothing happens for so many ticks exchanges no heartbeats until something does.
-const REST_TICKS: usize = 10;
+const QUIESCE_TICKS: usize = 10;
 
 /// The arguments of a start.
 pub struct Start {
@@ -239,7 +239,7 @@ fn groups_options(all: &Options, shards: u16) -> GroupsOptions {
     let election_ticks = options.election_timeout.as_millis().div_ceil(tick.as_millis().max(1));
     let driver = DriverOptions {
         election_ticks: election_ticks as usize,
-        rest_ticks: REST_TICKS,
+        quiesce_ticks: QUIESCE_TICKS,
         // The log cannot recycle uncommitted entries, so groups without a majority could fill it.
         uncommitted_max_bytes: usual.uncommitted_max_bytes.min(wal_bytes / 4),
         shard_uncommitted_max_bytes: usual.shard_uncommitted_max_bytes.min(wal_bytes / 2),

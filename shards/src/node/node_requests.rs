@@ -131,7 +131,7 @@ impl NodeRequests {
         fail_over(&self.broker, node, false);
     }
 
-    /// Another node cannot use these replicas. Their leaders, which may rest, are to know it.
+    /// Another node cannot use these replicas. Their leaders, which may be quiesced, are to know it.
     fn note_offline(&self, node: NodeId, groups: Vec<GroupId>) {
         if self.broker.nodes().note_offline(node, groups.into_iter().collect()) {
             self.suspect(node);
@@ -185,7 +185,7 @@ impl Handlers for NodeRequests {
             PeerChange::Refused => self.broker.nodes().forget_leaders_on(event.node),
             PeerChange::Silent | PeerChange::Closed => {}
         }
-        // Groups rest only as long as the connections between their nodes last. A silent node may
+        // Groups stay quiesced only as long as the connections between their nodes last. A silent node may
         // still lead, as others see it: they do not vote for another one then.
         fail_over(&self.broker, event.node, event.change.is_dead());
     }

@@ -90,7 +90,7 @@ fn mutation_of_the_catch_up_budget() {
 
 /// A busy host can delay the check of the ISR just as much.
 #[test]
-fn the_isr_follows_a_node_although_its_groups_rest_between_two_checks() {
+fn the_isr_follows_a_node_although_its_groups_quiesce_between_two_checks() {
     let cluster = Cluster::tuned(1, &[Duration::ZERO; 3], |options| {
         options.replication.lag_check_interval = Duration::from_secs(8);
     });

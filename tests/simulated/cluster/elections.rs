@@ -32,7 +32,7 @@ pub fn with_records(seed: u64, records: i64) -> Cluster {
         write(&client, 1, 0..records).await;
         client.in_sync(1, "spread", &[1, 2, 3]).await;
     });
-    // Until then followers do not know that the last records are committed. With odd seeds, the groups rest.
+    // Until then followers do not know that the last records are committed. With odd seeds, the groups quiesce.
     let pause_ms = if seed.is_multiple_of(2) { 500 } else { 3000 };
     cluster.sim.run_for(Duration::from_millis(pause_ms));
     cluster

@@ -14,7 +14,7 @@ const PARTITIONS: usize = 10;
 /// The topics of a node whose disk is replaced; each has one partition.
 const EMPTY_TOPICS: usize = 400;
 const WINDOW: Duration = Duration::from_secs(20);
-/// Until all groups rest, however they were woken.
+/// Until all groups quiesce, however they were woken.
 const SETTLE: Duration = Duration::from_secs(4);
 
 fn topic(number: usize) -> String {
@@ -101,7 +101,7 @@ fn end_offsets_wake_no_group() {
     assert!(ends < starts + starts / 20, "{ends} steps instead of {starts}");
 }
 
-/// Groups that rest exchange nothing, and have new leaders at once when a node dies.
+/// Quiesced groups exchange nothing, and have new leaders at once when a node dies.
 #[test]
 fn idle_partitions_cost_next_to_nothing() {
     let cluster = settled(1);

@@ -14,7 +14,7 @@ impl Group {
     /// Called before a tick while messages may be late. It multiplies the timeouts that would depose
     /// a leader whose node is up, and those that would abandon an election, by these factors.
     pub(crate) fn extend_timeouts(&mut self, with_leader: u8, with_election: u8) {
-        self.rest_soon();
+        self.quiesce_soon();
         let raft = &self.raw.raft;
         let has_leader = raft.leader_id != INVALID_ID;
         let factor = match raft.state {

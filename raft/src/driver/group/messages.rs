@@ -183,10 +183,10 @@ impl Group {
     /// Corrects what raft-rs gets wrong in a message, and adds what it does not know.
     fn correct(&self, message: &mut Message) {
         match message.msg_type() {
-            kind @ MessageType::MsgHeartbeat => message.reject_hint = self.rest_offer(kind),
+            kind @ MessageType::MsgHeartbeat => message.reject_hint = self.quiesce_offer(kind),
             kind @ MessageType::MsgHeartbeatResponse => {
                 message.index = self.installing();
-                message.reject_hint = self.rest_offer(kind);
+                message.reject_hint = self.quiesce_offer(kind);
             }
             _ => {}
         }

@@ -129,9 +129,10 @@ fn payloads_are_released_when_all_replicas_have_them() {
 /// Each payload keeps a whole frame of the log in memory, and a replica may be away for days.
 #[test]
 fn payloads_are_not_kept_for_a_replica_that_is_away() {
-    // With the second options the group rests before an election timeout has passed.
-    let rests = DriverOptions { rest_ticks: 2, election_ticks: 100, ..DriverOptions::default() };
-    for options in [DriverOptions::default(), rests] {
+    // With the second options the group quiesces before an election timeout has passed.
+    let quiescing =
+        DriverOptions { quiesce_ticks: 2, election_ticks: 100, ..DriverOptions::default() };
+    for options in [DriverOptions::default(), quiescing] {
         let mut net = led_by_one(options);
         net.node(1).driver.note_absences(|_, other| other == ReplicaId(3));
         net.isolated = vec![3];
@@ -140,7 +141,7 @@ fn payloads_are_not_kept_for_a_replica_that_is_away() {
             net.tick(1);
             net.settle();
         }
-        assert_eq!(net.node(1).driver.rests(GROUP), options.rest_ticks > 0);
+        assert_eq!(net.node(1).driver.is_quiesced(GROUP), options.quiesce_ticks > 0);
         assert_eq!(net.read_to_send, 0);
         net.isolated.clear();
         net.node(1).driver.wake_all();

@@ -214,7 +214,7 @@ impl Run {
 
 /// Creates the nodes. All have the group, whose members are 1 to 3.
 fn begin(seed: u64, broken: Broken) -> Run {
-    let mut net = Net::new(NODES, DriverOptions { rest_ticks: 3, ..DriverOptions::default() });
+    let mut net = Net::new(NODES, DriverOptions { quiesce_ticks: 3, ..DriverOptions::default() });
     for id in 1..=NODES {
         let voters: &[u64] = if id <= 3 { &[1, 2, 3] } else { &[] };
         net.create_on(id, voters);

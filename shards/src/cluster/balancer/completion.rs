@@ -49,8 +49,8 @@ pub(super) async fn plan(
 pub(super) async fn confirm(broker: &Broker) {
     let image = broker.image();
     // A move can still be cancelled.
-    let rests = |topic: &&Topic| topic.partitions.iter().all(|it| it.moving.is_none());
-    let completed = provisional::completed(&image).filter(rests).take(MOVED_PARTITIONS_MAX);
+    let is_settled = |topic: &&Topic| topic.partitions.iter().all(|it| it.moving.is_none());
+    let completed = provisional::completed(&image).filter(is_settled).take(MOVED_PARTITIONS_MAX);
     let topics = Vec::from_iter(completed.map(|topic| (topic.id, topic.partitions.len() as u32)));
     if topics.is_empty() {
         return;

@@ -37,7 +37,7 @@ pub(crate) async fn follow(shard: Shard, wal: Wal, groups: Groups, table: Partit
                 partition.note_unreadable(&ReadError::Wal { offset, what });
             }
         }
-        // A group does not rest while a follower lacks entries.
+        // A group does not quiesce while a follower lacks entries.
         let awake = groups.awake();
         for some in awake.chunks(GROUPS_AT_ONCE) {
             let partitions = some.iter().filter_map(|group| table.partition(*group));

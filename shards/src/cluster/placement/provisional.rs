@@ -92,8 +92,8 @@ pub(crate) fn plan(
     let mut moves = Vec::new();
     let mut step_bytes = 0_u64;
     for marked in Marked::all(image).filter(|it| exclusion(image, it.topic).is_none()) {
-        let resting = marked.incomplete(&standard).filter(|(_, it)| it.moving.is_none());
-        for (number, partition) in resting {
+        let settled = marked.incomplete(&standard).filter(|(_, it)| it.moving.is_none());
+        for (number, partition) in settled {
             let Some(planned) = marked.next_move(number, partition, able, &mut spread) else {
                 continue;
             };

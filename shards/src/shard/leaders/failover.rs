@@ -25,7 +25,7 @@ const NOTICE_TIME: Duration = Duration::from_millis(25);
 /// The groups of a small shard, and of one step of the sweep.
 const GROUPS_AT_ONCE: usize = 256;
 /// The sweep slows down while this many idle groups are awake. It never stops, since groups
-/// without a majority never rest.
+/// without a majority never quiesce.
 const AWAKE_MAX: usize = 4096;
 const STEP_PAUSE: Duration = Duration::from_millis(5);
 const SLOW_STEP_PAUSE: Duration = Duration::from_millis(50);
@@ -40,7 +40,7 @@ pub(crate) struct Sweep {
     begun: Notify,
 }
 
-/// Whatever a node has promised to resting groups is void. If it `is_down`, its leaders are replaced.
+/// Whatever a node has promised to quiesced groups is void. If it `is_down`, its leaders are replaced.
 pub(crate) fn node_changed(
     shard: &Shard,
     groups: &Groups,
@@ -106,7 +106,7 @@ pub(crate) async fn sweep(
     }
 }
 
-/// A follower depends only on its leader. A leader can rest without a node that is down.
+/// A follower depends only on its leader. A leader can quiesce without a node that is down.
 fn visit(groups: &Groups, cluster: &ClusterView, image: &Image, group: GroupId, node: NodeId) {
     if !may_be_on(image, group, node) {
         return;
@@ -123,7 +123,7 @@ fn visit(groups: &Groups, cluster: &ClusterView, image: &Image, group: GroupId, 
     }
 }
 
-/// Raft messages go only to the replicas in the image, so no group rests on any other.
+/// Raft messages go only to the replicas in the image, so no quiesced group depends on any other.
 fn may_be_on(image: &Image, group: GroupId, node: NodeId) -> bool {
     let found = image.partition_by_group(group);
     found.is_none_or(|found| found.partition.is_on(node) || found.partition.moving.is_some())

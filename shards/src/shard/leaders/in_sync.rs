@@ -2,7 +2,7 @@
 //!
 //! Those that keep up are *in sync*: they count for `min.insync.replicas`, and clients see them.
 //! Each partition returns to its preferred replica once that is in sync. A look skips the groups
-//! that rest, unless their topic or a node has changed.
+//! that are quiesced, unless their topic or a node has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,7 +32,7 @@ type Heir = (Replica, NodeView);
 
 #[derive(Default)]
 struct Watch {
-    /// The groups that need another look even if they rest.
+    /// The groups that need another look even if they are quiesced.
     known: BTreeMap<GroupId, Progress>,
     /// This node is to lead nothing.
     is_urgent: bool,
@@ -54,7 +54,7 @@ pub(crate) async fn follow(broker: Broker) {
         let own = broker.cluster().view_of(broker.node_id());
         let is_urgent = !own.has_sound_disks() || own.wants_clients().is_err();
         watch = Watch { known: watch.known, is_urgent, ..Watch::default() };
-        let mut groups = [broker.groups().awake(), broker.groups().take_rested()].concat();
+        let mut groups = [broker.groups().awake(), broker.groups().take_quiesced()].concat();
         groups.extend(watch.known.keys());
         if is_urgent || were_alive != seen.1 || !image.has_same_nodes(&old) {
             groups.extend(broker.partition_table().groups());
@@ -93,8 +93,8 @@ impl Watch {
                 self.known.remove(&group);
                 continue;
             };
-            let rests = broker.groups().rests(group);
-            let (moved, moved_max) = match rests {
+            let is_quiesced = broker.groups().is_quiesced(group);
+            let (moved, moved_max) = match is_quiesced {
                 true => (&mut self.idle_moves, IDLE_MOVES_MAX),
                 false => (&mut self.moves, MOVES_MAX),
             };
@@ -102,7 +102,7 @@ impl Watch {
                 *moved += 1;
                 hand_over(broker, group, to);
             }
-            if rests && is_settled(broker, &image, group, &nodes) {
+            if is_quiesced && is_settled(broker, &image, group, &nodes) {
                 self.known.remove(&group);
             }
             if Some(&nodes) != broker.nodes().known_in_sync(group).as_ref() {
@@ -225,7 +225,7 @@ fn look_at(
     let followers = broker.groups().followers(group);
     let node_of = |id| broker.nodes().node_of(image, group, id);
     let new = || {
-        // The progress of a resting group is not kept. A replica that was missing then must catch up first.
+        // The progress of a quiesced group is not kept. A replica that was missing then must catch up first.
         let before = broker
             .nodes()
             .known_in_sync(group)

@@ -1,6 +1,6 @@
 //! Notices when another shard of this node hangs or this one is overloaded, and tells the other nodes.
 //!
-//! Groups that rest rely on the connections between the nodes, and each of those belongs to one shard. If
+//! Quiesced groups rely on the connections between the nodes, and each of those belongs to one shard. If
 //! another shard hangs, for example because memory cannot be read back from a disk, that shard leads nothing
 //! any more while the connections look as before. So the shards watch each other.
 

@@ -54,7 +54,7 @@ fn catch_up(cluster: &Cluster, batches: usize) -> Duration {
     has(90) - first
 }
 
-/// Its group rests when it returns.
+/// Its group is quiesced when it returns.
 #[test]
 fn a_replica_is_not_shown_in_sync_before_it_has_caught_up() {
     let cluster = with_gap(

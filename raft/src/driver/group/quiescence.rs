@@ -1,16 +1,16 @@
-//! When a group rests: its replicas exchange no heartbeats and count no ticks, until something happens.
+//! When a group quiesces: its replicas exchange no heartbeats and count no ticks, until something happens.
 //!
 //! Once nothing has happened for a while, and every replica has all entries and knows that they are
 //! committed, the leader adds an *offer* to its heartbeats. A follower that is in the same state accepts it
-//! in its response and stops ticking. When all have accepted, the leader stops too. A replica that rests
+//! in its response and stops ticking. When all have accepted, the leader stops too. A quiesced replica
 //! still has a leader: it votes for nobody else until it has ticked for an election timeout.
 //!
-//! Every event of a replica ends its rest. If that is not a message of its leader, it tells the leader, which
-//! then sends heartbeats again. A resting replica notices no failure by itself. So the caller must call
+//! Every event of a replica wakes it. If that is not a message of its leader, it tells the leader, which
+//! then sends heartbeats again. A quiesced replica notices no failure by itself. So the caller must call
 //! [`crate::driver::Driver::wake_all`] whenever a connection from another node has ended: everything that
 //! node has offered or accepted is void then, since it may have lost it.
 //!
-//! A leader does not rest while a replica does not respond, unless the node of that replica is known to be
+//! A leader does not quiesce while a replica does not respond, unless the node of that replica is known to be
 //! down. It needs a majority that has accepted: no other replica can be elected without one of them, which
 //! would tell this leader first.
 
@@ -20,11 +20,11 @@ use wal::{Index, Owner, ReplicaId};
 
 use super::Group;
 use crate::driver::effects::Outgoing;
-use crate::driver::rest::Absences;
+use crate::driver::quiescence::Absences;
 
-/// How far a group is on its way to rest. The number of an offer is in the field `reject_hint`, which
+/// How far a group is on its way to quiescence. The number of an offer is in the field `reject_hint`, which
 /// raft-rs does not use in heartbeats and their responses.
-pub(super) struct Rest {
+pub(super) struct Quiescence {
     absences: Absences,
     /// Ticks of a leader since something has happened.
     quiet_ticks: usize,
@@ -34,9 +34,9 @@ pub(super) struct Rest {
     accepted: Vec<u64>,
 }
 
-impl Rest {
-    pub(crate) fn new(absences: &Absences) -> Rest {
-        Rest { absences: absences.clone(), quiet_ticks: 0, offer: 0, accepted: Vec::new() }
+impl Quiescence {
+    pub(crate) fn new(absences: &Absences) -> Quiescence {
+        Quiescence { absences: absences.clone(), quiet_ticks: 0, offer: 0, accepted: Vec::new() }
     }
 }
 
@@ -56,9 +56,9 @@ impl Received {
 }
 
 impl Group {
-    /// Whether the replica rests.
-    pub(crate) fn rests(&self) -> bool {
-        self.rests
+    /// Whether the replica is quiesced.
+    pub(crate) fn is_quiesced(&self) -> bool {
+        self.is_quiesced
     }
 
     /// Whether every replica that is not absent has all entries and knows that they are committed.
@@ -79,12 +79,12 @@ impl Group {
 
     pub(super) fn is_absent(&self, replica: u64) -> bool {
         let Owner { group, replica: own } = self.owner;
-        replica != own.0 && self.rest.absences.include(group, ReplicaId(replica))
+        replica != own.0 && self.quiescence.absences.include(group, ReplicaId(replica))
     }
 
     /// Whether all replicas that are not absent have accepted the offer, and are a majority with this one.
     fn is_accepted(&self) -> bool {
-        let (accepted, voters) = (&self.rest.accepted, &self.membership().voters);
+        let (accepted, voters) = (&self.quiescence.accepted, &self.membership().voters);
         let own = self.owner.replica.0;
         let agreed = voters.iter().filter(|id| **id == own || accepted.contains(id)).count();
         let mut others = self.others();
@@ -107,31 +107,31 @@ impl Group {
         raft.maybe_free_inflight_buffers();
     }
 
-    /// Something has happened: the replica ticks again. Returns a message for its leader if that may rest
+    /// Something has happened: the replica ticks again. Returns a message for its leader if that may be quiesced
     /// still.
     pub(crate) fn wake(&mut self) -> Option<Outgoing> {
-        let rested = std::mem::replace(&mut self.rests, false);
+        let was_quiesced = std::mem::replace(&mut self.is_quiesced, false);
         self.disturb();
         let raft = &self.raw.raft;
         let follows = raft.state == StateRole::Follower && raft.leader_id != 0;
-        (rested && follows).then(|| self.greeting(raft.leader_id))
+        (was_quiesced && follows).then(|| self.greeting(raft.leader_id))
     }
 
-    /// Wakes the replica because other nodes may have failed. A resting leader asks at once who is there; one
-    /// that does not rest yet forgets who has accepted its offer.
+    /// Wakes the replica because other nodes may have failed. A quiesced leader asks at once who is there; one
+    /// that is not quiesced yet forgets who has accepted its offer.
     pub(crate) fn look_around(&mut self) -> Option<Outgoing> {
-        if self.rests {
+        if self.is_quiesced {
             self.raw.raft.ping();
         }
         self.wake()
     }
 
-    /// The last messages of a replica that is about to end. The followers of a leader, which may rest although
-    /// it does not, elect another one. The leader of a resting follower sees that it does not respond.
+    /// The last messages of a replica that is about to end. The followers of a leader, which may be quiesced although
+    /// it is not, elect another one. The leader of a quiesced follower sees that it does not respond.
     pub(crate) fn farewell(&self) -> Vec<Outgoing> {
         let (is_leader, leader) = (self.is_leader(), self.raw.raft.leader_id);
         let others = self.others().map(|(id, _)| id);
-        let told = others.filter(|id| is_leader || (self.rests && *id == leader));
+        let told = others.filter(|id| is_leader || (self.is_quiesced && *id == leader));
         told.map(|id| self.greeting(id)).collect()
     }
 
@@ -149,69 +149,69 @@ impl Group {
     }
 
     fn disturb(&mut self) {
-        self.rest.quiet_ticks = 0;
+        self.quiescence.quiet_ticks = 0;
         if self.is_leader() {
-            self.rest.offer += 1;
-            self.rest.accepted = Vec::new();
+            self.quiescence.offer += 1;
+            self.quiescence.accepted = Vec::new();
         }
     }
 
     /// An idle leader makes its offer with the next heartbeat, if the group is settled by then.
-    pub(super) fn rest_soon(&mut self) {
+    pub(super) fn quiesce_soon(&mut self) {
         if !self.is_active {
-            self.rest.quiet_ticks = self.rest_ticks;
+            self.quiescence.quiet_ticks = self.quiesce_ticks;
         }
     }
 
     /// To be called with every tick.
     pub(super) fn count_quiet(&mut self) {
-        if self.rest_ticks == 0 || !self.is_leader() {
+        if self.quiesce_ticks == 0 || !self.is_leader() {
             return;
         }
         match self.is_settled() {
-            true => self.rest.quiet_ticks += 1,
+            true => self.quiescence.quiet_ticks += 1,
             false => self.disturb(),
         }
     }
 
-    /// What a heartbeat or its response says about rest; 0 for nothing.
-    pub(super) fn rest_offer(&self, kind: MessageType) -> u64 {
+    /// What a heartbeat or its response says about quiescing; 0 for nothing.
+    pub(super) fn quiesce_offer(&self, kind: MessageType) -> u64 {
         let says = match kind {
             MessageType::MsgHeartbeat => {
-                self.rest_ticks > 0 && self.rest.quiet_ticks >= self.rest_ticks
+                self.quiesce_ticks > 0 && self.quiescence.quiet_ticks >= self.quiesce_ticks
             }
-            _ => self.rests && !self.is_leader(),
+            _ => self.is_quiesced && !self.is_leader(),
         };
         if says {
-            self.rest.offer
+            self.quiescence.offer
         } else {
             0
         }
     }
 
-    /// Decides whether the replica rests after a message. Returns `false` if the message ends its rest.
-    pub(super) fn rests_after(&mut self, received: Received) -> bool {
+    /// Decides whether the replica quiesces after a message. Returns `false` if the message wakes it.
+    pub(super) fn quiesces_after(&mut self, received: Received) -> bool {
         let Received { kind, from, term, offer } = received;
         let raft = &self.raw.raft;
         let is_current = term == raft.term;
         match kind {
             MessageType::MsgHeartbeat if is_current && from == raft.leader_id => {
-                self.rests = offer != 0 && self.may_rest();
-                self.rest.offer = offer;
+                self.is_quiesced = offer != 0 && self.may_quiesce();
+                self.quiescence.offer = offer;
                 true
             }
             MessageType::MsgHeartbeatResponse if is_current && self.is_leader() => {
-                let accepts = offer != 0 && offer == self.rest.offer;
-                self.rest.accepted.retain(|id| *id != from);
+                let accepts = offer != 0 && offer == self.quiescence.offer;
+                self.quiescence.accepted.retain(|id| *id != from);
                 if !accepts {
                     // An awake follower needs heartbeats.
-                    return !self.rests;
+                    return !self.is_quiesced;
                 }
-                self.rest.accepted.push(from);
+                self.quiescence.accepted.push(from);
                 if self.is_accepted() {
-                    self.rests = self.is_settled();
+                    self.is_quiesced = self.is_settled();
                     // Others may ask meanwhile who responds.
-                    let accepted = &self.rest.accepted;
+                    let accepted = &self.quiescence.accepted;
                     let all = self.raw.raft.mut_prs().iter_mut();
                     let responding = all.filter(|(id, _)| accepted.contains(id));
                     responding.for_each(|(_, progress)| progress.recent_active = true);
@@ -220,7 +220,7 @@ impl Group {
             }
             _ => {
                 // The leader itself needs not be told that it has woken this replica.
-                self.rests &= from != raft.leader_id;
+                self.is_quiesced &= from != raft.leader_id;
                 false
             }
         }
@@ -228,10 +228,10 @@ impl Group {
 
     /// Whether this follower has everything that its leader has, as far as it knows, and all of it is
     /// durable.
-    fn may_rest(&self) -> bool {
+    fn may_quiesce(&self) -> bool {
         let raft = &self.raw.raft;
         let last = raft.raft_log.last_index();
-        self.rest_ticks > 0
+        self.quiesce_ticks > 0
             && raft.state == StateRole::Follower
             && raft.raft_log.committed == last
             && raft.raft_log.persisted == last
@@ -243,9 +243,9 @@ impl Group {
 
     /// A replica that asks for votes does not lead. So the one that this replica believes to lead has
     /// restarted or given up, and its followers need not wait for an election timeout. Neither
-    /// need those that still rest although their leader's node is down.
+    /// need those that are still quiesced although their leader's node is down.
     pub(super) fn notice_candidate(&mut self, message: &Message) {
-        let is_orphan = self.rests && self.is_absent(self.raw.raft.leader_id);
+        let is_orphan = self.is_quiesced && self.is_absent(self.raw.raft.leader_id);
         let raft = &mut self.raw.raft;
         let asks = matches!(
             message.msg_type(),

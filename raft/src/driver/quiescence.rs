@@ -1,5 +1,5 @@
-//! The groups of a shard that rest: which they are, and what wakes all of them (`group/rest.rs` says when a
-//! group rests).
+//! The quiesced groups of a shard: which they are, and what wakes all of them (`group/quiescence.rs` says when a
+//! group quiesces).
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -33,7 +33,7 @@ impl Driver {
         self.absences.set(is_absent);
     }
 
-    /// Wakes all groups that rest. To be called when a connection from another node has ended or was
+    /// Wakes all quiesced groups. To be called when a connection from another node has ended or was
     /// replaced, however short the interruption: that node may have lost its leaderships, or its data.
     pub fn wake_all(&mut self) {
         self.wake_where(|_| true);
@@ -53,22 +53,22 @@ impl Driver {
     /// The same for one group.
     pub(crate) fn wake_group(&mut self, group: GroupId) {
         let Ok((key, group)) = self.running(group) else { return };
-        let (rested, greeting) = (group.rests(), group.look_around());
+        let (was_quiesced, greeting) = (group.is_quiesced(), group.look_around());
         self.effects.messages.extend(greeting);
-        if rested {
+        if was_quiesced {
             self.queue(key);
         }
     }
 
-    /// Releases memory that only a busy group needs. Groups that come to rest do so themselves.
+    /// Releases memory that only a busy group needs. Groups that quiesce do so themselves.
     pub(crate) fn release_memory(&mut self, group: GroupId) {
         if let Ok((_, group)) = self.running(group) {
             group.release_memory();
         }
     }
 
-    /// Whether a group rests.
-    pub fn rests(&self, group: GroupId) -> bool {
-        self.group(group).is_some_and(Group::rests)
+    /// Whether a group is quiesced.
+    pub fn is_quiesced(&self, group: GroupId) -> bool {
+        self.group(group).is_some_and(Group::is_quiesced)
     }
 }
