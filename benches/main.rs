@@ -8,7 +8,7 @@
 mod batch;
 mod codec;
 mod fetch;
-mod group_turn;
+mod group_iteration;
 #[path = "../tests/broker/support/ports.rs"]
 mod ports;
 mod ring_hop;
@@ -32,7 +32,7 @@ fn settings() -> Criterion {
 criterion_group! {
     name = parts;
     config = settings();
-    targets = batch::bench, codec::bench, group_turn::bench, ring_hop::bench, wal_append::bench,
+    targets = batch::bench, codec::bench, group_iteration::bench, ring_hop::bench, wal_append::bench,
         fetch::bench
 }
 criterion_main!(parts);

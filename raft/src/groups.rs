@@ -38,9 +38,9 @@ use crate::{
     DESCRIPTOR_BYTES,
 };
 
-/// A turn is taken at once when so many bytes are proposed, so that the space that was seen in the
+/// An iteration runs at once when so many bytes are proposed, so that the space that was seen in the
 /// log is still there when they are written. The limit is half a record of the log if that is less.
-const TURN_MAX_BYTES: u64 = 1 << 20;
+const ITERATION_MAX_BYTES: u64 = 1 << 20;
 
 /// Upper bound of what the edges of a staged payload take in the log.
 const EDGES_MAX_BYTES: usize = 3 * 4096;
@@ -67,7 +67,7 @@ pub trait Outbound {
     fn send(&self, messages: Vec<Outgoing>);
 
     /// Takes an append, a snapshot or their response with the slices of all its payloads, or returns false
-    /// to get it through [`Outbound::send`]. It is called within a turn, so it must not call the groups.
+    /// to get it through [`Outbound::send`]. It is called within an iteration, so it must not call the groups.
     fn send_at_once(&self, _group: GroupId, _message: &Message, _payloads: &[&Bytes]) -> bool {
         false
     }
@@ -91,14 +91,14 @@ struct Inner {
     overload: ticks::Overload,
     /// See [`Groups::restrict_records`].
     accepts_records: RefCell<Option<AcceptsRecords>>,
-    /// Notified when a turn has something to do.
+    /// Notified when an iteration has something to do.
     work: Notify,
     /// Notified when a group may need ticks.
     clock: Notify,
     /// Notified when entries were committed.
     commits: Notify,
-    turn_max_bytes: u64,
-    /// The log bytes of the entries proposed since the last turn.
+    iteration_max_bytes: u64,
+    /// The log bytes of the entries proposed since the last iteration.
     proposed_bytes: Cell<u64>,
     /// See [`Groups::limit_controls`].
     control_max_bytes: Cell<u64>,
@@ -142,7 +142,7 @@ impl Groups {
             work: Notify::new(),
             clock: Notify::new(),
             commits: Notify::new(),
-            turn_max_bytes: TURN_MAX_BYTES.min(body_max_bytes / 2),
+            iteration_max_bytes: ITERATION_MAX_BYTES.min(body_max_bytes / 2),
             proposed_bytes: Cell::new(0),
             control_max_bytes: Cell::new(u64::MAX),
             announces_space: Cell::new(false),
@@ -159,7 +159,7 @@ impl Groups {
         let shard = &self.inner.shard;
         let tasks = vec![
             shard.spawn(watch_log(self.inner.clone())),
-            shard.spawn(take_turns(LetGo(self.inner.clone()))),
+            shard.spawn(run_iterations(LetGo(self.inner.clone()))),
             shard.spawn(ticks::follow(self.inner.clone())),
         ];
         *self.inner.tasks.borrow_mut() = tasks;
@@ -292,7 +292,7 @@ impl Groups {
         }
         let placed = placed?;
         inner.proposed_bytes.set(bytes);
-        if bytes >= inner.turn_max_bytes || long {
+        if bytes >= inner.iteration_max_bytes || long {
             inner.write();
         }
         inner.work.notify_one();
@@ -382,7 +382,7 @@ impl Groups {
 
     /// Resolves when the group's machine reflects everything that was acknowledged to any client,
     /// on any node, before this call. A majority must confirm that this replica still leads; one
-    /// round serves all calls of a turn. A sole voter gets a response at once.
+    /// round serves all calls of an iteration. A sole voter gets a response at once.
     pub async fn read_index(&self, group: GroupId) -> Result<Index, ReadError> {
         if self.inner.check_open().is_err() {
             return Err(ReadError::Closed);
@@ -585,12 +585,12 @@ async fn watch_log(inner: Rc<Inner>) {
     }
 }
 
-/// Takes a turn whenever there are proposals, messages or new groups.
-async fn take_turns(groups: LetGo) {
+/// Runs an iteration whenever there are proposals, messages or new groups.
+async fn run_iterations(groups: LetGo) {
     let LetGo(inner) = &groups;
     loop {
         inner.work.notified().await;
-        // Other runnable tasks may add to the same turn, and so to the same frame.
+        // Other runnable tasks may add to the same iteration, and so to the same frame.
         inner.shard.yield_now().await;
         run(inner);
     }
@@ -598,7 +598,7 @@ async fn take_turns(groups: LetGo) {
 
 /// Breaks the reference cycle between the groups and their machines. The loop that owns this value
 /// lives as long as the shard, so the cycle is broken however the shard ends: by a stop, a crash or
-/// a panic, even before the first turn.
+/// a panic, even before the first iteration.
 struct LetGo(Rc<Inner>);
 
 impl Drop for LetGo {
@@ -612,7 +612,7 @@ impl Drop for LetGo {
     }
 }
 
-/// Takes turns and carries out their effects until there is nothing left to do.
+/// Runs iterations and carries out their effects until there is nothing left to do.
 fn run(inner: &Rc<Inner>) {
     loop {
         inner.write();
@@ -672,7 +672,7 @@ async fn await_payload(inner: Rc<Inner>, awaited: Awaited) {
 }
 
 impl Inner {
-    /// Takes one turn: writes records to the log, and leaves the effects to the caller.
+    /// Runs one iteration: writes records to the log, and leaves the effects to the caller.
     fn write(&self) {
         if self.failed.borrow().is_some() {
             return;
@@ -691,10 +691,10 @@ impl Inner {
             skip_commit_index: false,
             reuse_place_early: self.shard.is_mutated(Mutation::ReusePlaceEarly),
         });
-        let turned = driver.turn(&mut WalJournal(&self.wal));
+        let iterated = driver.iterate(&mut WalJournal(&self.wal));
         let is_ticking = driver.is_ticking();
         drop(driver);
-        match turned {
+        match iterated {
             Ok(()) => {}
             // The length of entries and memberships is checked before they are accepted, and all
             // other records have a fixed length.
@@ -738,7 +738,7 @@ impl Inner {
 
     fn carry_out(self: &Rc<Self>, effects: Effects) {
         let Effects { calls, messages, payloads, fetches, terms, take_overs, responses } = effects;
-        // First, because a machine may cause another turn, whose messages must follow these.
+        // First, because a machine may cause another iteration, whose messages must follow these.
         let outbound = self.driver.borrow().sending.outbound.clone();
         if let Some(outbound) = outbound.filter(|_| !messages.is_empty()) {
             outbound.send(messages);

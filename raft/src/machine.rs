@@ -1,6 +1,6 @@
 //! [`Machine`]: the replicated state machine of a partition or of `__meta`.
 //!
-//! Machines are called only from the loop of [`crate::Groups`], after a turn, while nothing is
+//! Machines are called only from the loop of [`crate::Groups`], after an iteration, while nothing is
 //! borrowed. So a machine may ask the groups for a status or propose an entry from inside a call.
 //! It must not block, and its owner must not hold a borrow of it across an await.
 

@@ -48,7 +48,7 @@ pub struct Staged {
     pub durable: PayloadDurable,
 }
 
-/// Stores the long payloads of a group. It is called within a turn, while the driver is borrowed,
+/// Stores the long payloads of a group. It is called within an iteration, while the driver is borrowed,
 /// so it must not call the driver or the machine, and must not wait.
 pub trait Staging {
     /// Shorter payloads are not staged.

@@ -20,7 +20,7 @@ macro_rules! mutations {
 mutations! {
     /// Producers get their responses when a frame is submitted, before it is durable.
     AcknowledgeBeforeSync,
-    /// A turn without writes reports a group as persisted while an earlier frame is still in flight.
+    /// An iteration without writes reports a group as persisted while an earlier frame is still in flight.
     EmptyReadyReportedEarly,
     /// Votes and terms are used before they are durable.
     SkipVoteSync,

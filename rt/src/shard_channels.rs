@@ -114,7 +114,7 @@ struct Inner<T> {
     from: Vec<Option<Consumer<T>>>,
     /// Messages of the shard to itself.
     own: RefCell<VecDeque<T>>,
-    /// The channel to check next. Channels take turns, so that no sender starves another.
+    /// The channel to check next. Channels are checked round-robin, so that no sender starves another.
     next: Cell<usize>,
     pops: Cell<u32>,
     receiver: RefCell<Option<Waker>>,

@@ -256,7 +256,7 @@ impl<'a> Sender<'a> {
         let due = self.waiting(now_ns);
         let first = self.next;
         match self.encoder.keys {
-            0 => self.fill_in_turn(due),
+            0 => self.fill_round_robin(due),
             _ => self.fill_by_key(due),
         }
         self.correlation_id = self.correlation_id.wrapping_add(1);
@@ -270,7 +270,7 @@ impl<'a> Sender<'a> {
     }
 
     /// Whole batches to one partition after the other.
-    fn fill_in_turn(&mut self, due: u64) {
+    fn fill_round_robin(&mut self, due: u64) {
         let mut left = due.min(self.request_records as u64);
         while left > 0 {
             let count = left.min(self.batch_records as u64);

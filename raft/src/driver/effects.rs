@@ -1,6 +1,6 @@
-//! The effects of a turn: calls of machines, messages to other replicas, I/O to start, and responses.
+//! The effects of an iteration: calls of machines, messages to other replicas, I/O to start, and responses.
 //!
-//! [`crate::Groups`] carries them out in order, after the turn that produced them, while the driver
+//! [`crate::Groups`] carries them out in order, after the iteration that produced them, while the driver
 //! is not borrowed.
 
 use std::cell::RefCell;
@@ -84,7 +84,7 @@ pub enum Response {
     Transfer(Sender<Result<(), TransferError>>, Result<(), TransferError>),
 }
 
-/// The effects of a turn.
+/// The effects of an iteration.
 #[derive(Default)]
 pub struct Effects {
     pub calls: Vec<(MachineRef, Call)>,

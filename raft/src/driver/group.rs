@@ -7,7 +7,7 @@
 //! [`Group::frame_durable`] for every frame with a record of this group, in order.
 //!
 //! Tests on a healthy disk cannot show a violation of these rules:
-//! - A promise waits for the group's latest record, even if its own turn has written nothing.
+//! - A promise waits for the group's latest record, even if its own iteration has written nothing.
 //! - A membership change takes effect when it is committed. So the commit index is written after
 //!   the entries whenever it has changed, and is acknowledged with them. A change is written only
 //!   after the log states that the previous change is committed. Otherwise a replica that restarts
@@ -75,8 +75,8 @@ use crate::{Committed, Leadership, Proposal, RaftHead, StagingRef};
 const UNKNOWN: Leadership =
     Leadership { term: Term(0), leader: None, is_leader: false, first_index: None };
 
-/// The driver's state that a group may use during a turn.
-pub(crate) struct Turn<'a> {
+/// The driver's state that a group may use during an iteration.
+pub(crate) struct Iteration<'a> {
     pub journal: &'a mut dyn Journal,
     pub effects: &'a mut Effects,
     pub sending: &'a mut Sending,
@@ -100,7 +100,7 @@ pub(crate) struct Turn<'a> {
     pub broken: Broken,
 }
 
-/// The payload of an entry that raft-rs has accepted since the last turn.
+/// The payload of an entry that raft-rs has accepted since the last iteration.
 pub(crate) struct Pending {
     index: u64,
     term: u64,
@@ -161,7 +161,7 @@ pub(crate) struct Group {
     campaign: bool,
     /// See [`Group::rule_alone`].
     rules_from: Option<Term>,
-    /// The entry that the next turn removes for the leader of this term (`group/oversized.rs`).
+    /// The entry that the next iteration removes for the leader of this term (`group/oversized.rs`).
     conflict: Option<(Index, Term)>,
     /// Why the latest entries from a leader were refused.
     refusal: Option<&'static str>,
@@ -170,7 +170,7 @@ pub(crate) struct Group {
     crc_from_bytes: Option<usize>,
     pub queued: bool,
     /// Something other than a proposal, an append, its response or a durable frame has happened since
-    /// the last turn, or is still in progress.
+    /// the last iteration, or is still in progress.
     pub is_unusual: bool,
     /// The wheel in which it is (`ticks.rs`).
     pub lane: Option<u8>,
@@ -188,7 +188,7 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Makes the group of a recovered or new replica. A sole voter campaigns in its first turn.
+    /// Makes the group of a recovered or new replica. A sole voter campaigns in its first iteration.
     pub(crate) fn new(
         key: usize,
         owner: Owner,
@@ -324,7 +324,7 @@ impl Group {
         Ok(placed)
     }
 
-    /// Gives the group lists for new entries, until the end of its turn.
+    /// Gives the group lists for new entries, until the end of its iteration.
     fn expect_entries(&mut self) {
         self.log().prefetch_end();
         let entries = &mut self.raw.raft.raft_log.unstable.entries;
@@ -411,43 +411,46 @@ impl Group {
         self.raw.report_unreachable(replica.0);
     }
 
-    // The turn.
+    // The iteration.
 
     /// Writes the output of raft-rs to the journal, sends its messages, and adds calls to the effects.
-    pub(crate) fn handle_ready(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    pub(crate) fn handle_ready(
+        &mut self,
+        iteration: &mut Iteration<'_>,
+    ) -> Result<(), JournalError> {
         if self.is_unusual {
-            self.place_entries(turn)?;
-            self.go_on_installing(turn.effects);
+            self.place_entries(iteration)?;
+            self.go_on_installing(iteration.effects);
         }
         if self.is_leader() && !self.is_alone() && self.pending.iter().any(|it| it.proposed) {
             self.expect_messages();
             self.raw.raft.bcast_append();
         }
-        self.drain(turn)?;
+        self.drain(iteration)?;
         // Ordinary events can lead to these.
         self.is_unusual |= self.campaign || self.conflict.is_some();
         if self.is_unusual {
-            self.handle_unusual(turn)?;
+            self.handle_unusual(iteration)?;
         }
-        self.forget_pending(turn.effects);
-        self.announce(turn.effects);
-        if self.pace(turn) {
-            self.drain(turn)?;
+        self.forget_pending(iteration.effects);
+        self.announce(iteration.effects);
+        if self.pace(iteration) {
+            self.drain(iteration)?;
         }
         if self.is_unusual || self.flushed > self.log().checkpoint() || self.log().needs_archive() {
-            self.end_transfer(turn.effects);
+            self.end_transfer(iteration.effects);
             self.forget_sent();
-            self.want_entries(turn);
-            self.want_terms(turn.effects);
+            self.want_entries(iteration);
+            self.want_terms(iteration.effects);
             self.is_unusual = self.install.is_some() || self.transfer.is_some() || self.is_read();
         }
         Ok(())
     }
 
-    fn handle_unusual(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        self.cut_conflict(turn)?;
+    fn handle_unusual(&mut self, iteration: &mut Iteration<'_>) -> Result<(), JournalError> {
+        self.cut_conflict(iteration)?;
         if let Some(term) = self.rules_from.take() {
-            self.become_sole_voter(term, turn)?;
+            self.become_sole_voter(term, iteration)?;
         }
         // Only after the first drain, which applies committed membership changes.
         if self.campaign && self.may_campaign() {
@@ -456,14 +459,14 @@ impl Group {
                 if let Err(error) = self.raw.campaign() {
                     tracing::warn!(owner = %self.owner, %error, "cannot campaign");
                 }
-                self.redraw(turn.random);
-                self.drain(turn)?;
+                self.redraw(iteration.random);
+                self.drain(iteration)?;
             }
         }
         if self.is_read() {
-            self.respond_to_reads(turn.effects);
+            self.respond_to_reads(iteration.effects);
             if self.begin_reads() {
-                self.drain(turn)?;
+                self.drain(iteration)?;
             }
         }
         Ok(())
@@ -535,7 +538,7 @@ impl Group {
     fn announce(&mut self, effects: &mut Effects) {
         let raft = &self.raw.raft;
         let durable = self.vote_record.is_none();
-        // A frame may become durable between the election and the turn that sets `led`.
+        // A frame may become durable between the election and the iteration that sets `led`.
         let is_leader = raft.state == StateRole::Leader && durable && self.led.0 == raft.term;
         let known = raft.leader_id != 0 && (raft.leader_id != raft.id || is_leader);
         let leadership = Leadership {
@@ -562,7 +565,7 @@ impl Group {
     }
 
     /// Passes committed entries to the machine, and applies the membership changes among them.
-    fn deliver(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    fn deliver(&mut self, iteration: &mut Iteration<'_>) -> Result<(), JournalError> {
         let Some(last) = self.to_deliver().next_back() else { return Ok(()) };
         let mut committed = spares::COMMITTED.with(Spares::take);
         for index in self.to_deliver().map(Index) {
@@ -572,7 +575,7 @@ impl Group {
             let location = slot.placed.expect("committed entries are durable here").location;
             self.uncommitted_bytes -= u64::from(descriptor.length);
             if kind == EntryKind::Membership {
-                self.change_membership(index, turn)?;
+                self.change_membership(index, iteration)?;
             }
             // Only a leader with other replicas may have to send the payload later.
             let sends = self.raw.raft.state == StateRole::Leader && !self.is_alone();
@@ -583,7 +586,7 @@ impl Group {
             committed.push(committed_entry);
         }
         self.applied_up_to(last);
-        turn.effects.calls.push((self.machine.clone(), Call::Committed(committed)));
+        iteration.effects.calls.push((self.machine.clone(), Call::Committed(committed)));
         Ok(())
     }
 
@@ -595,7 +598,7 @@ impl Group {
         index: Index,
         term: Term,
         application: &[u8],
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<Option<FrameNumber>, JournalError> {
         if index < self.log().checkpoint() {
             return Ok(None);
@@ -611,8 +614,8 @@ impl Group {
         let body: &[&[u8]] = &[&head, application];
         // A checkpoint does not include entries that wait, so it need not wait behind them.
         let record = RecordRef::Checkpoint { owner, index, term, body };
-        let placed = turn.journal.append(record)?;
-        self.touch(placed.frame, turn);
+        let placed = iteration.journal.append(record)?;
+        self.touch(placed.frame, iteration);
         self.checkpoints.push_back((placed.frame, index));
         Ok(Some(placed.frame))
     }

@@ -1,12 +1,12 @@
 //! The group driver: all Raft groups of one shard as one synchronous state machine.
 //!
 //! Order of calls: any events (`open`, `create`, `propose`, `receive`, `tick`, `durable`, ...),
-//! then [`Driver::turn`], which writes the records of all ready groups to the journal, then
+//! then [`Driver::iterate`], which writes the records of all ready groups to the journal, then
 //! [`Driver::take_effects`]. The caller carries out the effects while the driver is not borrowed.
 //! [`Driver::durable`] must be called for every frame, in order. Never does: wait, read a clock or
 //! a disk, or visit a group that had no event.
 //!
-//! If the journal fails during a turn, the driver returns the error and must not be used any more.
+//! If the journal fails during an iteration, the driver returns the error and must not be used any more.
 //! A panic inside raft-rs is not caught.
 
 mod checksums;
@@ -44,7 +44,7 @@ pub use effects::{
 };
 pub use group::claims::Claim;
 pub(crate) use group::Pending;
-use group::{Group, Load, Turn, WantedEntries};
+use group::{Group, Iteration, Load, WantedEntries};
 pub(crate) use journal::WalJournal;
 pub use journal::{Journal, JournalError, Placed};
 use quiescence::Absences;
@@ -164,7 +164,7 @@ impl Driver {
     // Events: opening and removing groups.
 
     /// Opens a replica that the write-ahead log has recovered. A sole voter campaigns in the next
-    /// turn.
+    /// iteration.
     pub fn open(
         &mut self,
         owner: Owner,
@@ -256,7 +256,7 @@ impl Driver {
             self.waiting_bytes -= group.waiting_bytes();
             self.load.replace(group.load(), Load::default());
             self.effects.messages.extend(group.farewell());
-            // A turn may have left calls that the caller has not taken yet.
+            // An iteration may have left calls that the caller has not taken yet.
             self.effects.calls.retain(|(machine, _)| !group.has_machine(machine));
         }
         self.members[key] = successor;
@@ -307,7 +307,7 @@ impl Driver {
         Ok(placed)
     }
 
-    /// Whether the payload is too long for the log. Fails if it cannot be staged now either. A turn must
+    /// Whether the payload is too long for the log. Fails if it cannot be staged now either. An iteration must
     /// follow such a proposal at once.
     pub(crate) fn must_stage(
         &self,
@@ -329,7 +329,7 @@ impl Driver {
             .ok_or(ProposeError::StagingFull)
     }
 
-    /// Whether a message has a payload that is too long for the log. A turn must precede and follow it.
+    /// Whether a message has a payload that is too long for the log. An iteration must precede and follow it.
     pub(crate) fn is_oversized(&self, incoming: &Incoming) -> bool {
         incoming.payloads.iter().any(|it| it.len() as u64 > self.options.entry_max_bytes)
     }
@@ -501,8 +501,9 @@ impl Driver {
         application: &[u8],
     ) -> Result<Option<FrameNumber>, JournalError> {
         let Ok((key, _)) = self.running(group) else { return Ok(None) };
-        let written = self
-            .with(key, journal, |group, turn| group.checkpoint(index, term, application, turn))?;
+        let written = self.with(key, journal, |group, iteration| {
+            group.checkpoint(index, term, application, iteration)
+        })?;
         Ok(written.flatten())
     }
 
@@ -577,7 +578,7 @@ impl Driver {
     pub(crate) fn close(&mut self, journal: &mut dyn Journal) -> Result<(), JournalError> {
         self.waits = false;
         for key in 0..self.members.len() {
-            self.with(key, journal, |group, turn| group.place_all(turn))?;
+            self.with(key, journal, |group, iteration| group.place_all(iteration))?;
         }
         Ok(())
     }
@@ -593,7 +594,7 @@ impl Driver {
             && self.group(group).is_some_and(|group| group.is_long(payload_bytes))
     }
 
-    /// Whether an entry that is proposed now, directly after a turn, would be staged.
+    /// Whether an entry that is proposed now, directly after an iteration, would be staged.
     pub(crate) fn would_stage(
         &self,
         group: GroupId,
@@ -608,17 +609,17 @@ impl Driver {
         self.group(group)?.read_staged(index)
     }
 
-    // The turn.
+    // The iteration.
 
     /// Writes the records of all ready groups to the journal, in one frame if they fit.
-    pub fn turn(&mut self, journal: &mut dyn Journal) -> Result<(), JournalError> {
+    pub fn iterate(&mut self, journal: &mut dyn Journal) -> Result<(), JournalError> {
         let mut ready = std::mem::take(&mut self.ready);
         self.effects.calls.reserve(ready.len());
         for (at, &key) in ready.iter().enumerate() {
             self.prefetch(&ready[at..]);
-            self.with(key, journal, |group, turn| {
+            self.with(key, journal, |group, iteration| {
                 group.queued = false;
-                group.handle_ready(turn)
+                group.handle_ready(iteration)
             })?;
             self.place_in_wheel(key);
         }
@@ -686,7 +687,7 @@ impl Driver {
         }
     }
 
-    /// Marks a group that had an event: the next turn handles it, and it ticks again.
+    /// Marks a group that had an event: the next iteration handles it, and it ticks again.
     fn wake(&mut self, key: usize) {
         self.unquiesce(key);
         self.queue(key);
@@ -726,13 +727,13 @@ impl Driver {
         &mut self,
         key: usize,
         journal: &mut dyn Journal,
-        act: impl FnOnce(&mut Group, &mut Turn<'_>) -> Result<T, JournalError>,
+        act: impl FnOnce(&mut Group, &mut Iteration<'_>) -> Result<T, JournalError>,
     ) -> Result<Option<T>, JournalError> {
         let Some(Some(Member::Running(group))) = self.members.get_mut(key) else { return Ok(None) };
         // These faults report records as durable too early, so they must not meet entries that
         // wait.
         let early = self.broken.pointer_before_payload || self.broken.empty_ready_reported_early;
-        let mut turn = Turn {
+        let mut iteration = Iteration {
             journal,
             effects: &mut self.effects,
             sending: &mut self.sending,
@@ -748,7 +749,7 @@ impl Driver {
             uses_term_nonces: self.uses_term_nonces,
             broken: self.broken,
         };
-        act(group, &mut turn).map(Some)
+        act(group, &mut iteration).map(Some)
     }
 }
 

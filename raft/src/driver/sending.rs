@@ -1,4 +1,4 @@
-//! Passes the messages of a turn to the network, or leaves them in the turn's effects.
+//! Passes the messages of an iteration to the network, or leaves them in the iteration's effects.
 //!
 //! An ordinary append or acknowledgement is encoded at once, while its group is in the CPU's
 //! caches. It never overtakes one that waits in the effects.

@@ -7,7 +7,7 @@ use super::{Claim, Driver, Follower, Group, Member, Status};
 use crate::ArchiveRef;
 
 impl Driver {
-    /// Whether a turn has anything to do.
+    /// Whether an iteration has anything to do.
     pub fn is_ready(&self) -> bool {
         !self.ready.is_empty()
     }

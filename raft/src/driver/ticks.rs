@@ -58,7 +58,7 @@ impl Driver {
         for lane in [1, 0] {
             let Lane { wheel, due } = &mut self.ticks.lanes[lane];
             if due.is_empty() {
-                *due = wheel.turn().into();
+                *due = wheel.advance().into();
             }
             let mut spent = 0;
             while spent < BUDGET {

@@ -50,7 +50,7 @@ impl Wheel {
     }
 
     /// The groups of the next slot, which tick now. Call this `TICK_SLOTS` times per tick interval.
-    pub(crate) fn turn(&mut self) -> Vec<usize> {
+    pub(crate) fn advance(&mut self) -> Vec<usize> {
         let slot = self.next;
         self.next = (slot + 1) % TICK_SLOTS;
         self.slots[slot].iter().copied().collect()
@@ -72,10 +72,10 @@ mod tests {
         assert_eq!(wheel.slots_to_next(), 1);
         wheel.remove(1);
         wheel.remove(1);
-        let mut ticked: Vec<usize> = (0..TICK_SLOTS).flat_map(|_| wheel.turn()).collect();
+        let mut ticked: Vec<usize> = (0..TICK_SLOTS).flat_map(|_| wheel.advance()).collect();
         ticked.sort_unstable();
         assert_eq!(ticked, [0, 8, 13]);
-        assert_eq!(wheel.turn(), [0, 8]);
+        assert_eq!(wheel.advance(), [0, 8]);
         assert_eq!(wheel.slots_to_next(), 5);
         for key in [0, 8, 13] {
             assert!(!wheel.is_empty());

@@ -16,7 +16,7 @@ const LOG_TARGET: &str = "chronik_raft::groups::room";
 
 /// After this time a payload for which the staging area had no space is proposed again.
 const STAGING_PAUSE: Duration = Duration::from_millis(10);
-/// Messages cause a turn at once when this many groups wait for one, which are then still in the CPU's caches.
+/// Messages cause an iteration at once when this many groups wait for one, which are then still in the CPU's caches.
 const READY_MAX: usize = 16;
 
 /// Decides whether a follower accepts records of a group. The flag says that they are committed already.
@@ -93,7 +93,7 @@ impl Inner {
         }
     }
 
-    /// Whether the log accepts the records of a message now. They are counted until the next turn, which
+    /// Whether the log accepts the records of a message now. They are counted until the next iteration, which
     /// writes them.
     fn has_space_for(&self, incoming: &Incoming) -> bool {
         let entries = incoming.message.entries.iter().zip(&incoming.payloads);
@@ -106,7 +106,7 @@ impl Inner {
             return false;
         }
         // A message may be longer than the whole log: it is accepted while there is some space.
-        let bytes = self.proposed_bytes.get() + (bytes as u64).min(self.turn_max_bytes);
+        let bytes = self.proposed_bytes.get() + (bytes as u64).min(self.iteration_max_bytes);
         let waiting = self.driver.borrow().waiting_bytes();
         let has_space = self.wal.has_space_to_follow(waiting + bytes);
         if has_space {

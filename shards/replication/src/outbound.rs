@@ -3,7 +3,7 @@
 //! Appends go to the shard of the peer that has the group, or to a relay (`relays.rs`).
 //! Their responses return on the
 //! connection that brought the appends. Heartbeats, votes and their responses are collected, so that
-//! all groups of a turn share one frame per peer. On each of these routes the messages of a group
+//! all groups of an iteration share one frame per peer. On each of these routes the messages of a group
 //! stay in order.
 
 use std::collections::BTreeMap;
@@ -80,7 +80,7 @@ impl Outbound for Network {
 
     fn send_at_once(&self, group: GroupId, message: &Message, payloads: &[&Bytes]) -> bool {
         let net = &self.inner;
-        // The controller knows the nodes of group 0, and its own proposal may have caused this turn.
+        // The controller knows the nodes of group 0, and its own proposal may have caused this iteration.
         let Some(member) = net.member().filter(|_| group != GroupId(0)) else { return false };
         let node = member.handlers.node_of(group, ReplicaId(message.to));
         let Some(peer) = node.and_then(|node| net.peer(node)) else { return false };

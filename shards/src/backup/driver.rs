@@ -38,7 +38,7 @@ struct Driver<'a> {
     oldest: Option<u64>,
     next_gc_at: Instant,
     gc_task: Option<Task<()>>,
-    /// As of the beginning of the turn.
+    /// As of the beginning of the iteration.
     mark: Mark,
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn run(broker: Broker) {
         }
         let began = shard.now();
         served.hold_writes(broker).await;
-        let outcome = driver.turn().await;
+        let outcome = driver.iterate().await;
         served.finish(broker, outcome == Ok(true)).await;
         failures = if outcome == Ok(true) { 0 } else { failures + 1 };
         let interval = bucket.options.interval;
@@ -88,7 +88,7 @@ pub(super) async fn run(broker: Broker) {
                 },
             restore,
         );
-        // The next turn reads what the other writer has written.
+        // The next iteration reads what the other writer has written.
         let failure = outcome
             .err()
             .filter(|it| !matches!(it, Error::Taken(_)))
@@ -120,8 +120,8 @@ pub(super) fn summary(broker: &Broker, bucket: &Bucket, before: &Catalog) -> Sum
 }
 
 impl Driver<'_> {
-    /// Returns whether the next turn can wait for a whole interval.
-    async fn turn(&mut self) -> Result<bool, Error> {
+    /// Returns whether the next iteration can wait for a whole interval.
+    async fn iterate(&mut self) -> Result<bool, Error> {
         let (broker, store) = (self.broker, self.bucket.store());
         let is_in_doubt = std::mem::replace(&mut self.is_in_doubt, true);
         // Before the restore points are read, so that they include all that this mark knows to be written.

@@ -5,7 +5,7 @@
 //! entries that are gone and which it fetches. It copies the batches that compaction has rewritten.
 //! All other records come as entries of the group, as for any follower that was away.
 //!
-//! Asked by the driver within its turn, when the partition itself may be borrowed by who proposes: so
+//! Asked by the driver within its iteration, when the partition itself may be borrowed by who proposes: so
 //! it knows the log only, like `log_staging`. On the partition's shard.
 
 use std::cell::RefCell;

@@ -82,7 +82,7 @@ impl Phase<'_> {
                     tally.count(*number, &data.records.unwrap_or_default(), left)?;
                 }
             }
-            // The first partitions of a request can fill its response, so they take turns.
+            // The first partitions of a request can fill its response, so they go round-robin.
             unread.rotate_left(1);
             unread.retain(|(_, left)| !left.is_empty());
         }

@@ -1,6 +1,6 @@
 //! Reads entries from a group's archive for the followers that lack them.
 //!
-//! raft-rs asks for such entries while it handles a follower's response. After the turn, the driver
+//! raft-rs asks for such entries while it handles a follower's response. After the iteration, the driver
 //! lets the archive read as many entries as fit into one message, and then raft-rs creates the
 //! message. If a read fails, raft-rs asks again after the follower's next heartbeat response. If
 //! retention has deleted the entries meanwhile, the follower is offered a snapshot.
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use raft_rs::{GetEntriesContext, Progress};
 use wal::{Index, Owner, ReplicaId, Term};
 
-use super::{Group, Turn};
+use super::{Group, Iteration};
 use crate::driver::effects::{Effects, TermsFetch};
 use crate::entry::MEMBERSHIP_MAX_BYTES;
 use crate::{ArchiveRef, ArchivedEntry, EntriesRead, EntryKind, Wanted};
@@ -83,11 +83,12 @@ impl Group {
     }
 
     /// Collects the requests of raft-rs for entries that are not in memory.
-    pub(super) fn want_entries(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn want_entries(&mut self, iteration: &mut Iteration<'_>) {
         let last = self.log().last();
         for (from, context) in self.raw.store().fetched().take_wanted() {
-            let is_full =
-                |id| turn.full_disks.is_some_and(|it| it.include(self.owner.group, ReplicaId(id)));
+            let is_full = |id| {
+                iteration.full_disks.is_some_and(|it| it.include(self.owner.group, ReplicaId(id)))
+            };
             let asking = self.others().filter(|(_, other)| other.next_idx == from.0);
             // Such a follower would drop the entries. raft-rs asks again after each of its heartbeat responses.
             if asking.map(|(id, _)| is_full(id)).min() == Some(true) {
@@ -96,7 +97,7 @@ impl Group {
             let waiting = self.fetches.under_way.entry(from).or_default();
             if waiting.is_empty() {
                 let lacking = last.0 - from.0;
-                turn.wanted.push(WantedEntries { owner: self.owner, from, lacking });
+                iteration.wanted.push(WantedEntries { owner: self.owner, from, lacking });
             }
             if waiting.len() < WAITING_MAX {
                 waiting.push(context);

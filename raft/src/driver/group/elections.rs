@@ -102,7 +102,7 @@ impl Group {
         others.max_by_key(|(id, progress)| (progress.matched, *id)).map(|(id, _)| id)
     }
 
-    /// Campaigns in the next turn, without waiting for an election timeout.
+    /// Campaigns in the next iteration, without waiting for an election timeout.
     pub(crate) fn campaign(&mut self) {
         self.campaign = true;
         self.is_active = true;

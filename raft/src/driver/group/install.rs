@@ -16,7 +16,7 @@ use raft_rs::{ProgressState, SnapshotStatus, StateRole};
 use wal::{Index, RecordRef, ReplicaId, Term};
 
 use super::records::RecordNumber;
-use super::{Group, Turn};
+use super::{Group, Iteration};
 use crate::driver::effects::{Call, Effects, TakeOver};
 use crate::driver::journal::JournalError;
 use crate::snapshot::SnapshotHead;
@@ -144,7 +144,7 @@ impl Group {
     pub(super) fn switch(
         &mut self,
         snapshot: &Snapshot,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<RecordNumber, JournalError> {
         let Some(mut install) = self.install.take() else {
             unreachable!("raft-rs gets a snapshot only from `step_offer`")
@@ -158,13 +158,13 @@ impl Group {
             SnapshotHead::split(&snapshot.data).expect("the transport has checked the snapshot");
 
         // Waiting records belong to the old log and must precede the switch.
-        self.place_all(turn)?;
+        self.place_all(iteration)?;
         let lost = Index(self.raw.raft.raft_log.applied).next();
         if self.log().last() >= lost {
             if let Some(staging) = &self.staging {
                 staging.truncated(lost);
             }
-            turn.effects.calls.push((self.machine.clone(), Call::Truncated(lost)));
+            iteration.effects.calls.push((self.machine.clone(), Call::Truncated(lost)));
         }
         let log = self.raw.mut_store();
         log.begin_after(index, head.terms);
@@ -175,9 +175,9 @@ impl Group {
 
         let (owner, head) = (self.owner, self.head(index).encode());
         let body: &[&[u8]] = &[&head, &application];
-        self.append(turn, RecordRef::Checkpoint { owner, index, term, body })?;
+        self.append(iteration, RecordRef::Checkpoint { owner, index, term, body })?;
         let cut = RecordRef::Truncate { owner, from: index.next(), term };
-        let number = self.append(turn, cut)?;
+        let number = self.append(iteration, cut)?;
         self.truncation = self.staging.is_some().then_some(number);
         self.written.commit = self.written.commit.max(index);
         install.state = State::Switching(number, application);

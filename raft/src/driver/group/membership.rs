@@ -13,7 +13,7 @@ use raft_proto::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfSt
 use raft_rs::{Changer, Progress, ProgressState, StateRole};
 use wal::{GroupId, HardState, Index, RecordRef, ReplicaId, Term};
 
-use super::{Group, Recent, Turn};
+use super::{Group, Iteration, Recent};
 use crate::driver::journal::JournalError;
 use crate::driver::log::membership_data;
 use crate::driver::{MembershipError, MembershipStep};
@@ -154,7 +154,7 @@ impl Group {
     pub(super) fn change_membership(
         &mut self,
         index: Index,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<(), JournalError> {
         if index <= self.log().membership().0 {
             return Ok(());
@@ -176,13 +176,13 @@ impl Group {
         self.recent = Recent::since(index.0);
         // No other replica can be elected, so a new sole voter campaigns at once.
         self.campaign |= self.is_sole_voter() && self.raw.raft.state != StateRole::Leader;
-        self.redraw(turn.random);
+        self.redraw(iteration.random);
         let (owner, body) = (self.owner, self.membership().encode_to_vec());
         let record = RecordRef::Membership { owner, index, term, body: &[&body] };
-        let mut number = self.append(turn, record)?;
+        let mut number = self.append(iteration, record)?;
         if index > self.written.commit {
             self.written = HardState { commit: index, ..self.written };
-            number = self.append(turn, RecordRef::HardState { owner, state: self.written })?;
+            number = self.append(iteration, RecordRef::HardState { owner, state: self.written })?;
         }
         let first = self.new_change.map_or(index, |(_, first)| first);
         self.new_change = Some((number, first));

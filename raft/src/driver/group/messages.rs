@@ -1,7 +1,7 @@
 //! Decides when the messages of a group may be sent.
 //!
 //! - A leader's messages are sent at once, unless its own term and vote are not durable yet. That
-//!   happens because a sole voter becomes leader inside `campaign`, and because one turn can
+//!   happens because a sole voter becomes leader inside `campaign`, and because one iteration can
 //!   contain a whole election.
 //! - Votes and acknowledgements of entries are promises: they are sent when everything that the
 //!   group has written before them is durable.
@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use wal::Index;
 
 use super::records::RecordNumber;
-use super::{Group, Turn};
+use super::{Group, Iteration};
 use crate::driver::effects::{Effects, Outgoing, OutgoingPayload};
 use crate::driver::log::SlotPayload;
 use crate::driver::sending::Sending;
@@ -57,17 +57,21 @@ impl Group {
     }
 
     /// Sends the messages that raft-rs has created. Promises wait until `record` is durable.
-    pub(super) fn send_messages(&mut self, record: Option<RecordNumber>, turn: &mut Turn<'_>) {
+    pub(super) fn send_messages(
+        &mut self,
+        record: Option<RecordNumber>,
+        iteration: &mut Iteration<'_>,
+    ) {
         let mut messages = std::mem::take(&mut self.raw.raft.msgs);
         let (record, mut newest) = (record.filter(|_| !self.is_leader()), None);
         for message in &mut messages {
-            if turn.is_stalled && self.is_silenced(message) {
+            if iteration.is_stalled && self.is_silenced(message) {
                 continue;
             }
             self.correct(message);
             let Message { to, term, index, commit, reject, .. } = *message;
             match (message.msg_type(), record) {
-                (MessageType::MsgAppend, _) => self.send_append(message, turn),
+                (MessageType::MsgAppend, _) => self.send_append(message, iteration),
                 (MessageType::MsgAppendResponse, Some(record))
                     if !reject && index > self.raw.raft.raft_log.persisted =>
                 {
@@ -81,19 +85,19 @@ impl Group {
                 ) => {
                     self.held.votes.push((record, std::mem::take(message)));
                 }
-                _ => self.send(message, turn.sending, turn.effects),
+                _ => self.send(message, iteration.sending, iteration.effects),
             }
         }
         spares::MESSAGES.with(|spares| spares.keep(messages));
         // A driver that is stalled or closed may never write the entries.
-        if let Some(newest) = newest.filter(|_| turn.waits && !turn.is_stalled) {
-            self.send_receipt(newest, turn);
+        if let Some(newest) = newest.filter(|_| iteration.waits && !iteration.is_stalled) {
+            self.send_receipt(newest, iteration);
         }
     }
 
-    /// An append of a term that ended within this turn is dropped, because it may refer to truncated
+    /// An append of a term that ended within this iteration is dropped, because it may refer to truncated
     /// entries. Raft handles that like a message lost by the network.
-    fn send_append(&mut self, message: &mut Message, turn: &mut Turn<'_>) {
+    fn send_append(&mut self, message: &mut Message, iteration: &mut Iteration<'_>) {
         if message.term != self.raw.raft.term {
             return;
         }
@@ -102,7 +106,7 @@ impl Group {
         let mut send = |part: &mut Message| {
             self.add_nonces(part);
             self.ask_for_receipt(part);
-            self.send(part, turn.sending, turn.effects);
+            self.send(part, iteration.sending, iteration.effects);
         };
         match message.entries.len() > 1 && transport::payloads_length(message) > max_bytes {
             true => transport::split_append(std::mem::take(message), max_bytes)

@@ -13,7 +13,7 @@ use raft_rs::StateRole;
 use wal::{HardState, Index, RecordRef, ReplicaId, Term};
 
 use super::records::RecordNumber;
-use super::{Group, Pending, Recent, Turn};
+use super::{Group, Iteration, Pending, Recent};
 use crate::driver::effects::Call;
 use crate::driver::journal::JournalError;
 use crate::driver::log::Slices;
@@ -39,9 +39,9 @@ enum Written {
 
 impl Group {
     /// Sending or applying can lead to further output.
-    pub(super) fn drain(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    pub(super) fn drain(&mut self, iteration: &mut Iteration<'_>) -> Result<(), JournalError> {
         while self.has_output() {
-            self.handle_output(turn)?;
+            self.handle_output(iteration)?;
         }
         Ok(())
     }
@@ -63,26 +63,27 @@ impl Group {
         log.applied.max(self.log().checkpoint().0) + 1..=log.committed.min(log.persisted)
     }
 
-    fn handle_output(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    fn handle_output(&mut self, iteration: &mut Iteration<'_>) -> Result<(), JournalError> {
         let earlier = self.in_flight.len();
-        self.write_vote(turn)?;
+        self.write_vote(iteration)?;
         if let Some(snapshot) = self.raw.snap().cloned() {
-            let (record, index) = (self.switch(&snapshot, turn)?, snapshot.get_metadata().index);
+            let (record, index) =
+                (self.switch(&snapshot, iteration)?, snapshot.get_metadata().index);
             self.raw.raft.raft_log.stable_snap(index);
             self.in_flight.push(InFlight { record, written: Written::Snapshot { index } });
         }
-        self.write_entries(turn)?;
-        if turn.broken.empty_ready_reported_early && self.in_flight.len() == earlier {
+        self.write_entries(iteration)?;
+        if iteration.broken.empty_ready_reported_early && self.in_flight.len() == earlier {
             self.report_durable(self.records.last());
         }
         if !self.raw.raft.msgs.is_empty() {
             let record = self.in_flight.last().map(|newest| newest.record);
-            self.send_messages(record.filter(|_| !turn.broken.acknowledge_early), turn);
+            self.send_messages(record.filter(|_| !iteration.broken.acknowledge_early), iteration);
         }
         let confirmed = std::mem::take(&mut self.raw.raft.read_states);
         self.reads_confirmed(confirmed);
-        self.announce(turn.effects);
-        self.deliver(turn)
+        self.announce(iteration.effects);
+        self.deliver(iteration)
     }
 
     /// Tells raft-rs of the writes up to this record. Returns whether there were any.
@@ -106,7 +107,7 @@ impl Group {
     }
 
     /// Writes term and vote if they changed, before entries of that term.
-    fn write_vote(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    fn write_vote(&mut self, iteration: &mut Iteration<'_>) -> Result<(), JournalError> {
         let raft = &self.raw.raft;
         let (term, vote) = (Term(raft.term), ReplicaId(raft.vote));
         if (term, vote) == (self.written.term, self.written.vote) {
@@ -118,8 +119,8 @@ impl Group {
         let commit = Index(raft.raft_log.committed.min(reach)).max(self.written.commit);
         self.written = HardState { term, vote, commit };
         let record = RecordRef::HardState { owner: self.owner, state: self.written };
-        let record = self.append(turn, record)?;
-        if !turn.broken.skip_vote_sync {
+        let record = self.append(iteration, record)?;
+        if !iteration.broken.skip_vote_sync {
             self.vote_record = Some(record);
             self.in_flight.push(InFlight { record, written: Written::Vote });
         }
@@ -129,22 +130,22 @@ impl Group {
     /// Writes the new entries, and then the commit index if it has changed. A changed commit index alone
     /// does not justify a frame. A replica without others needs no commit index: it finds its
     /// committed entries again when it is elected after a restart.
-    fn write_entries(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    fn write_entries(&mut self, iteration: &mut Iteration<'_>) -> Result<(), JournalError> {
         let entries = &self.raw.raft.raft_log.unstable.entries;
         let Some((last, term)) = entries.last().map(|it| (it.index, it.term)) else {
             return Ok(());
         };
         let (first, count) = (Index(entries[0].index), entries.len());
         if first <= self.log().last() {
-            self.truncate(first, turn)?;
+            self.truncate(first, iteration)?;
         }
         for at in 0..count {
-            self.write_entry(at, turn)?;
+            self.write_entry(at, iteration)?;
         }
         assert_eq!(self.log().last().0, last, "the log has every entry that raft-rs drops");
         self.raw.raft.raft_log.stable_entries(last, term);
         if !self.is_alone() {
-            self.write_commit(Index(last), turn)?;
+            self.write_commit(Index(last), iteration)?;
         }
         let (record, written) = (self.records.last(), Written::Entries { last, term });
         self.in_flight.push(InFlight { record, written });
@@ -155,39 +156,47 @@ impl Group {
     pub(super) fn truncate(
         &mut self,
         first: Index,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<(), JournalError> {
         let term = Term(self.raw.raft.term);
         let truncate = RecordRef::Truncate { owner: self.owner, from: first, term };
-        let number = self.append(turn, truncate)?;
+        let number = self.append(iteration, truncate)?;
         if let Some(staging) = &self.staging {
             staging.truncated(first);
-            self.truncation = (!turn.broken.reuse_place_early).then_some(number);
+            self.truncation = (!iteration.broken.reuse_place_early).then_some(number);
         }
         self.uncommitted_bytes -= self.raw.mut_store().truncate(first);
         self.persisted = self.persisted.min(first.previous());
-        turn.effects.calls.push((self.machine.clone(), Call::Truncated(first)));
+        iteration.effects.calls.push((self.machine.clone(), Call::Truncated(first)));
         Ok(())
     }
 
     /// Writes the commit index if it has changed, limited to `reach`.
-    fn write_commit(&mut self, reach: Index, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    fn write_commit(
+        &mut self,
+        reach: Index,
+        iteration: &mut Iteration<'_>,
+    ) -> Result<(), JournalError> {
         let commit = Index(self.raw.raft.raft_log.committed).min(reach);
-        if commit > self.written.commit && !turn.broken.skip_commit_index {
+        if commit > self.written.commit && !iteration.broken.skip_commit_index {
             self.written.commit = commit;
-            self.queue_state(self.written, turn)?;
+            self.queue_state(self.written, iteration)?;
         }
         Ok(())
     }
 
-    fn write_entry(&mut self, at: usize, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    fn write_entry(
+        &mut self,
+        at: usize,
+        iteration: &mut Iteration<'_>,
+    ) -> Result<(), JournalError> {
         let entry = &self.raw.raft.raft_log.unstable.entries[at];
         let (index, term) = (Index(entry.index), Term(entry.term));
         let (kind, mut descriptor, slices) = self.take_apart(at);
         let length_bytes: usize = slices.iter().map(Bytes::len).sum();
         assert_eq!(length_bytes, descriptor.length as usize, "payload of entry {index}");
         if kind == EntryKind::Membership {
-            self.write_commit(index.previous(), turn)?;
+            self.write_commit(index.previous(), iteration)?;
         }
         self.is_active |= kind != EntryKind::Empty;
         let staged = self.stage(index, kind, descriptor, &slices);
@@ -199,8 +208,8 @@ impl Group {
         let leads = self.raw.raft.state == StateRole::Leader && term.0 == self.raw.raft.term;
         if leads && self.led.0 != term.0 {
             self.led = (term.0, index);
-            if turn.uses_term_nonces && kind == EntryKind::Empty {
-                descriptor.crc = ((turn.random)() as u32).max(1);
+            if iteration.uses_term_nonces && kind == EntryKind::Empty {
+                descriptor.crc = ((iteration.random)() as u32).max(1);
             }
             // It does not know yet which of its entries are committed.
             self.recent = Recent::since(index.0 - 1);
@@ -208,7 +217,7 @@ impl Group {
         self.uncommitted_bytes += u64::from(descriptor.length);
         let pointer = staged.as_ref().map(|staged| (staged.pointer, staged.bytes.clone()));
         self.raw.mut_store().push(term, kind, descriptor, slices, pointer);
-        self.queue_entry(index, staged, turn)
+        self.queue_entry(index, staged, iteration)
     }
 
     /// The kind, descriptor and payload of one of the new entries.

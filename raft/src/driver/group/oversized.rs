@@ -2,7 +2,7 @@
 //!
 //! Such a payload must be staged, and raft-rs cannot give an entry back. So raft-rs gets the entry only if the
 //! staging area has space for it now. Otherwise it gets the message without that entry, and the leader sends it again.
-//! Assumes a turn directly before and directly after such a message.
+//! Assumes an iteration directly before and directly after such a message.
 
 use bytes::Bytes;
 use raft_rs::eraftpb::{EntryType, Message, MessageType};
@@ -10,7 +10,7 @@ use raft_rs::StateRole;
 use wal::{Index, Term};
 
 use super::super::journal::JournalError;
-use super::{Group, Turn};
+use super::{Group, Iteration};
 use crate::entry;
 
 impl Group {
@@ -48,7 +48,10 @@ impl Group {
 
     /// Removes the entry that has the index of an oversized one, and all after it. raft-rs would do that only
     /// together with the append, but nothing can be staged before the truncation is durable.
-    pub(super) fn cut_conflict(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    pub(super) fn cut_conflict(
+        &mut self,
+        iteration: &mut Iteration<'_>,
+    ) -> Result<(), JournalError> {
         let Some((from, term)) = self.conflict.take() else { return Ok(()) };
         let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
         let still_holds = raft.term == term.0
@@ -58,7 +61,7 @@ impl Group {
             return Ok(());
         }
         assert!(log.unstable.entries.is_empty(), "the turn has written all entries");
-        self.truncate(from, turn)?;
+        self.truncate(from, iteration)?;
         let log = &mut self.raw.raft.raft_log;
         log.unstable.offset = from.0;
         log.persisted = log.persisted.min(from.previous().0);

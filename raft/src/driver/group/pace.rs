@@ -10,7 +10,7 @@
 use raft_rs::{Progress, ProgressState};
 use wal::Index;
 
-use super::{Group, Turn};
+use super::{Group, Iteration};
 use crate::driver::DriverOptions;
 
 /// A group can always have one entry of up to this size uncommitted, whatever the others hold.
@@ -53,11 +53,11 @@ impl Group {
 
     /// Computes the group's load and the limits of its followers. Returns whether raft-rs may have
     /// new messages.
-    pub(super) fn pace(&mut self, turn: &mut Turn<'_>) -> bool {
+    pub(super) fn pace(&mut self, iteration: &mut Iteration<'_>) -> bool {
         let (is_leader, sends) = (self.is_leader(), self.is_leader() && !self.is_alone());
         let applied = Index(self.raw.raft.raft_log.applied);
         // Groups without a majority must not take the memory from the others.
-        if turn.load.waiting_bytes > turn.options.memory_max_bytes / 2 {
+        if iteration.load.waiting_bytes > iteration.options.memory_max_bytes / 2 {
             self.raw.mut_store().spill(applied);
         }
         let spilled = self.log().spilled().max(applied);
@@ -83,16 +83,16 @@ impl Group {
                 unneeded = unneeded.min(Index(other.matched));
             }
         }
-        turn.load.replace(self.load, load);
+        iteration.load.replace(self.load, load);
         self.load = load;
         self.fetches.forget_read(of_all);
         self.raw.mut_store().release_up_to(unneeded);
         if !sends {
             return false;
         }
-        let is_full = turn.load.in_flight_bytes > turn.options.shard_in_flight_max_bytes;
-        let is_near = load.in_flight_bytes > turn.options.in_flight_max_bytes / 2;
-        (self.is_paced || is_full || is_near) && self.set_windows(is_full, turn.options)
+        let is_full = iteration.load.in_flight_bytes > iteration.options.shard_in_flight_max_bytes;
+        let is_near = load.in_flight_bytes > iteration.options.in_flight_max_bytes / 2;
+        (self.is_paced || is_full || is_near) && self.set_windows(is_full, iteration.options)
     }
 
     fn set_windows(&mut self, is_full: bool, options: &DriverOptions) -> bool {

@@ -9,7 +9,7 @@ use raft_rs::eraftpb::{Message, MessageType};
 use wal::{Index, Term};
 
 use super::messages::Acknowledgement;
-use super::{Group, Turn};
+use super::{Group, Iteration};
 use crate::driver::effects::MachineRef;
 
 /// The `context` of an append that asks for a receipt, and of that receipt.
@@ -106,14 +106,14 @@ impl Group {
     }
 
     /// Sends the receipt for an acknowledgement that must wait for the disk, if its leader has asked.
-    pub(super) fn send_receipt(&mut self, waiting: Acknowledgement, turn: &mut Turn<'_>) {
+    pub(super) fn send_receipt(&mut self, waiting: Acknowledgement, iteration: &mut Iteration<'_>) {
         let Acknowledgement { to, term, index: reject_hint, .. } = waiting;
         if term == self.receipts.asked_in_term {
             let (msg_type, from) = (MessageType::MsgAppendResponse as i32, self.owner.replica.0);
             let context = Bytes::from_static(RECEIPT);
             let mut message =
                 Message { msg_type, from, to, term, reject_hint, context, ..Message::default() };
-            self.send(&mut message, turn.sending, turn.effects);
+            self.send(&mut message, iteration.sending, iteration.effects);
         }
     }
 }

@@ -17,7 +17,7 @@ use wal::{FrameNumber, HardState, Index, PayloadDurable, RecordRef, Tail};
 use super::super::effects::Awaited;
 use super::super::journal::{JournalError, Placed};
 use super::super::log::{Slot, SlotPayload};
-use super::{Group, Turn};
+use super::{Group, Iteration};
 use crate::entry::{self, EntryKind, DESCRIPTOR_BYTES};
 use crate::Staged;
 
@@ -100,13 +100,13 @@ impl Group {
     /// Writes a record that is not an entry, after all earlier records.
     pub(super) fn append(
         &mut self,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
         record: RecordRef<'_>,
     ) -> Result<RecordNumber, JournalError> {
-        self.place_all(turn)?;
-        let placed = turn.journal.append(record)?;
+        self.place_all(iteration)?;
+        let placed = iteration.journal.append(record)?;
         let number = self.records.next();
-        self.placed(number, placed.frame, turn);
+        self.placed(number, placed.frame, iteration);
         Ok(number)
     }
 
@@ -116,15 +116,15 @@ impl Group {
         &mut self,
         index: Index,
         staged: Option<Staged>,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<(), JournalError> {
         let pointer = staged.map(|Staged { edges, durable, .. }| {
-            if !turn.waits {
+            if !iteration.waits {
                 return PointerTo { edges, durable, arrived: true };
             }
             let (told, response) = rt::oneshot();
             let awaited = Awaited { owner: self.owner, index, payload: durable, told };
-            turn.effects.payloads.push(awaited);
+            iteration.effects.payloads.push(awaited);
             PointerTo { edges, durable: response, arrived: false }
         });
         let beside = match &pointer {
@@ -132,32 +132,32 @@ impl Group {
             None => self.log().slot(index).map_or(0, |slot| slot.descriptor.length as usize),
         };
         let log_bytes = wal::format::record_bytes(beside + DESCRIPTOR_BYTES) as u64;
-        self.queue(What::Entry(index, pointer), log_bytes, turn)
+        self.queue(What::Entry(index, pointer), log_bytes, iteration)
     }
 
     /// The state is the next record, behind the entries that are queued.
     pub(super) fn queue_state(
         &mut self,
         state: HardState,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<(), JournalError> {
         let log_bytes = wal::format::record_bytes(size_of::<u64>()) as u64;
-        self.queue(What::State(state), log_bytes, turn)
+        self.queue(What::State(state), log_bytes, iteration)
     }
 
     fn queue(
         &mut self,
         what: What,
         log_bytes: u64,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<(), JournalError> {
-        *turn.waiting_bytes += log_bytes;
+        *iteration.waiting_bytes += log_bytes;
         let queued = Queued { number: self.records.next(), log_bytes, what };
         if self.records.queued.is_empty() && !queued.must_wait() {
-            return self.place(queued, turn);
+            return self.place(queued, iteration);
         }
         self.records.queued.push_back(queued);
-        self.place_entries(turn)
+        self.place_entries(iteration)
     }
 
     /// The payload of an entry is written, or writing it has failed.
@@ -171,41 +171,44 @@ impl Group {
     }
 
     /// Gives the log all records that need not wait.
-    pub(super) fn place_entries(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    pub(super) fn place_entries(
+        &mut self,
+        iteration: &mut Iteration<'_>,
+    ) -> Result<(), JournalError> {
         while let Some(queued) = self.records.queued.pop_front() {
-            if turn.waits && queued.must_wait() {
+            if iteration.waits && queued.must_wait() {
                 self.records.queued.push_front(queued);
                 break;
             }
-            self.place(queued, turn)?;
+            self.place(queued, iteration)?;
         }
         Ok(())
     }
 
     /// Gives the log all records; it waits for their payloads.
-    pub(crate) fn place_all(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    pub(crate) fn place_all(&mut self, iteration: &mut Iteration<'_>) -> Result<(), JournalError> {
         while let Some(queued) = self.records.queued.pop_front() {
-            self.place(queued, turn)?;
+            self.place(queued, iteration)?;
         }
         Ok(())
     }
 
-    fn place(&mut self, queued: Queued, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    fn place(&mut self, queued: Queued, iteration: &mut Iteration<'_>) -> Result<(), JournalError> {
         let Queued { number, log_bytes, what } = queued;
-        *turn.waiting_bytes -= log_bytes;
+        *iteration.waiting_bytes -= log_bytes;
         let placed = match what {
             What::State(state) => {
-                turn.journal.append(RecordRef::HardState { owner: self.owner, state })?
+                iteration.journal.append(RecordRef::HardState { owner: self.owner, state })?
             }
             What::Entry(index, pointer) => {
                 let slot = self.log().slot(index);
                 let slot = slot.expect("a truncation is written after all waiting entries");
-                let placed = self.write(index, slot, pointer, turn)?;
+                let placed = self.write(index, slot, pointer, iteration)?;
                 self.raw.mut_store().place(index, placed);
                 placed
             }
         };
-        self.placed(number, placed.frame, turn);
+        self.placed(number, placed.frame, iteration);
         Ok(())
     }
 
@@ -214,9 +217,9 @@ impl Group {
         index: Index,
         slot: &Slot,
         pointer: Option<PointerTo>,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<Placed, JournalError> {
-        let (owner, term, journal) = (self.owner, slot.term, &mut *turn.journal);
+        let (owner, term, journal) = (self.owner, slot.term, &mut *iteration.journal);
         let encoded = entry::encode(slot.kind, &slot.descriptor);
         if let Some((PointerTo { edges, durable, .. }, &pointer)) =
             pointer.zip(slot.pointer.as_deref())
@@ -237,22 +240,22 @@ impl Group {
         journal.append(RecordRef::Append { owner, index, term, body, tail })
     }
 
-    fn placed(&mut self, number: RecordNumber, frame: FrameNumber, turn: &mut Turn<'_>) {
+    fn placed(&mut self, number: RecordNumber, frame: FrameNumber, iteration: &mut Iteration<'_>) {
         self.records.placed(number, frame);
-        self.touch(frame, turn);
+        self.touch(frame, iteration);
     }
 
     /// The group has a record in this frame, and must be informed when it is durable.
-    pub(super) fn touch(&mut self, written: FrameNumber, turn: &mut Turn<'_>) {
+    pub(super) fn touch(&mut self, written: FrameNumber, iteration: &mut Iteration<'_>) {
         if written != self.records.last_touched {
             self.records.last_touched = written;
-            match turn.touched.back_mut() {
+            match iteration.touched.back_mut() {
                 Some((frame, groups)) if *frame == written => groups.push(self.key),
                 _ => {
                     // Most frames have records of a few groups.
                     let mut groups = Vec::with_capacity(8);
                     groups.push(self.key);
-                    turn.touched.push_back((written, groups));
+                    iteration.touched.push_back((written, groups));
                 }
             }
         }

@@ -10,14 +10,14 @@ use raft_rs::eraftpb::{ConfChangeV2, Entry};
 use raft_rs::INVALID_ID;
 use wal::{Index, RecordRef, Term};
 
-use super::{Group, Turn};
+use super::{Group, Iteration};
 use crate::driver::journal::JournalError;
 use crate::driver::log::{membership_data, raft_entry};
 use crate::membership::leaving_one;
 use crate::EntryKind;
 
 impl Group {
-    /// Returns whether there is something to do. The next turn tries it once.
+    /// Returns whether there is something to do. The next iteration tries it once.
     pub(crate) fn rule_alone(&mut self, term: Term) -> bool {
         self.rules_from = (self.raw.raft.raft_log.last_term() <= term.0).then_some(term);
         self.rules_from.is_some()
@@ -26,7 +26,7 @@ impl Group {
     pub(super) fn become_sole_voter(
         &mut self,
         term: Term,
-        turn: &mut Turn<'_>,
+        iteration: &mut Iteration<'_>,
     ) -> Result<(), JournalError> {
         let (log, last) = (&self.raw.raft.raft_log, self.log().last());
         let is_written = log.last_term() == term.0 && self.log().membership().0 > last;
@@ -49,7 +49,7 @@ impl Group {
         let raft = &mut self.raw.raft;
         raft.become_follower(raft.term.max(term.0), INVALID_ID);
         raft.raft_log.append(&entries);
-        self.drain(turn)?;
+        self.drain(iteration)?;
 
         // The entry after the last one is empty: a leader begins with it.
         let index = self.log().last().next();
@@ -59,9 +59,9 @@ impl Group {
             self.raw.mut_store().set_membership(index, membership);
         }
         let (owner, body) = (self.owner, self.membership().encode_to_vec());
-        self.append(turn, RecordRef::Membership { owner, index, term, body: &[&body] })?;
+        self.append(iteration, RecordRef::Membership { owner, index, term, body: &[&body] })?;
         self.campaign = true;
-        self.redraw(turn.random);
+        self.redraw(iteration.random);
         Ok(())
     }
 }

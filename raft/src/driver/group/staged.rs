@@ -33,7 +33,7 @@ impl Group {
         self.staging.is_some() && payload_bytes >= self.staged_min_bytes as usize
     }
 
-    /// Whether an entry that is proposed now, after a turn, would be staged.
+    /// Whether an entry that is proposed now, after an iteration, would be staged.
     pub(crate) fn would_stage(&self, kind: EntryKind, descriptor: Descriptor) -> bool {
         let index = Index(self.raw.raft.raft_log.last_index() + 1);
         self.pending.is_empty()

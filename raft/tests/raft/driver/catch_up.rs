@@ -44,14 +44,14 @@ fn a_checkpoint_may_pass_entries_of_a_message_that_is_not_sent_yet() {
     net.tick(1);
     net.tick(1);
     for _ in 0..2 {
-        net.turn(1);
+        net.iterate(1);
         while net.deliver() {}
-        net.turn(3);
+        net.iterate(3);
         while net.deliver() {}
     }
     net.checkpoint(1, Index(9));
     assert!(net.sync(1), "the checkpoint is durable before the append is sent");
-    net.turn(1);
+    net.iterate(1);
     let sent = net.trace.iter().any(|line| line.contains("1->3 Append term 6 after 6/6 [7/6"));
     assert!(sent, "{:#?}", net.trace);
     assert_eq!(net.node(1).driver.status(GROUP).map(|status| status.entries_in_memory), Some(0));

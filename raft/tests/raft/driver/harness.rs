@@ -501,14 +501,14 @@ impl Net {
         self.node(id).driver.propose(GROUP, &proposal).map_err(|error| error.to_string())
     }
 
-    /// Takes one turn of a node's driver and carries out its effects.
-    pub fn turn(&mut self, id: u64) {
+    /// Runs one iteration of a node's driver and carries out its effects.
+    pub fn iterate(&mut self, id: u64) {
         let node = self.node(id);
-        node.driver.turn(&mut node.journal).expect("the journal works");
+        node.driver.iterate(&mut node.journal).expect("the journal works");
         self.effects(id);
     }
 
-    /// Makes the oldest frame durable, without a turn.
+    /// Makes the oldest frame durable, without an iteration.
     pub fn sync(&mut self, id: u64) -> bool {
         let node = self.node(id);
         let Some((frame, bytes)) = node.journal.sync() else { return false };
@@ -635,14 +635,14 @@ impl Net {
         written.expect("the journal works");
     }
 
-    /// Takes turns and delivers messages until nothing is left to do.
+    /// Runs iterations and delivers messages until nothing is left to do.
     pub fn settle(&mut self) {
         for _ in 0..10_000 {
             let ids: Vec<u64> = self.nodes.keys().copied().collect();
             let mut idle = true;
             for id in ids {
                 if self.node(id).driver.is_ready() {
-                    self.turn(id);
+                    self.iterate(id);
                     idle = false;
                 }
                 idle &= !self.sync(id) && !self.respond(id);
@@ -745,7 +745,7 @@ fn judge_message(journal: &MemoryJournal, outgoing: &Outgoing) -> Option<String>
             (!kept).then(|| format!("{line}: the vote is not durable"))
         }
         MessageType::MsgAppendResponse if !reject => {
-            // A later Ready of the same turn may have truncated the entry; then the term is higher.
+            // A later Ready of the same iteration may have truncated the entry; then the term is higher.
             let kept = index == 0 || journal.durable_term(outgoing.from, Index(index)).is_some();
             (!kept && term == durable_term.0).then(|| format!("{line}: the entry is not durable"))
         }

@@ -59,7 +59,7 @@ fn one_round_serves_all_reads_that_wait_for_it() {
     let mut net = led_by_one();
     net.trace.clear();
     let (mut first, mut second) = (read(&mut net, 1), read(&mut net, 1));
-    net.turn(1);
+    net.iterate(1);
     let mut third = read(&mut net, 1);
     assert_eq!((response(&mut first), response(&mut second)), (None, None));
     let asked = |net: &Net| net.trace.iter().filter(|line| line.contains("1->2 Heart")).count();
@@ -76,17 +76,17 @@ fn a_read_reflects_all_entries_committed_before_it() {
     let mut net = led_by_one();
     net.propose(1, "a").expect("it leads");
     // The other replicas commit the entry while the leader's own frame is not durable yet.
-    net.turn(1);
+    net.iterate(1);
     net.node(1).journal.seal();
     while net.deliver() {}
     for id in [2, 3] {
-        net.turn(id);
+        net.iterate(id);
         net.sync(id);
     }
     while net.deliver() {}
     let mut read = read(&mut net, 1);
     for _ in 0..3 {
-        (1..=3).for_each(|id| net.turn(id));
+        (1..=3).for_each(|id| net.iterate(id));
         while net.deliver() {}
     }
     assert_eq!(response(&mut read), None, "the leader's machine has not received entry 7");
@@ -98,7 +98,7 @@ fn a_read_reflects_all_entries_committed_before_it() {
 fn lost_messages_are_repeated_and_a_lost_leadership_is_an_error() {
     let mut net = led_by_one();
     let mut lost = read(&mut net, 1);
-    net.turn(1);
+    net.iterate(1);
     net.links.clear();
     net.tick(1);
     net.tick(1);
@@ -132,10 +132,10 @@ fn lost_messages_are_repeated_and_a_lost_leadership_is_an_error() {
 fn a_new_leader_responds_when_it_has_committed_in_its_term() {
     let mut net = led_by_one();
     net.propose(1, "a").expect("it leads");
-    net.turn(1);
+    net.iterate(1);
     while net.deliver() {}
     for id in [2, 3] {
-        net.turn(id);
+        net.iterate(id);
         net.sync(id);
     }
     net.links.clear();
@@ -148,13 +148,13 @@ fn a_new_leader_responds_when_it_has_committed_in_its_term() {
         }
         for id in [2, 3] {
             net.tick(id);
-            net.turn(id);
+            net.iterate(id);
             net.sync(id);
         }
         net.deliver();
     }
     let mut read = read(&mut net, 2);
-    net.turn(2);
+    net.iterate(2);
     assert_eq!(response(&mut read), None);
     net.settle();
     let index = response(&mut read).expect("it has committed").expect("it leads");
@@ -232,13 +232,13 @@ fn only_a_follower_that_acknowledges_new_entries_gets_fewer_heartbeats() {
 }
 
 #[test]
-fn a_fenced_replica_gets_no_call_from_an_earlier_turn() {
+fn a_fenced_replica_gets_no_call_from_an_earlier_iteration() {
     let calls = |is_fenced: bool| {
         let mut net = net_of(&[1, 2, 3]);
         net.elect_first();
         let node = net.node(1);
         node.driver.step_down_for_successor(GROUP);
-        node.driver.turn(&mut node.journal).expect("the journal works");
+        node.driver.iterate(&mut node.journal).expect("the journal works");
         if is_fenced {
             node.driver.fence(super::harness::owner(1), "a test".to_owned());
         }

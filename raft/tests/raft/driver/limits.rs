@@ -23,13 +23,13 @@ fn sent(net: &Net, to: u64) -> usize {
 }
 
 #[test]
-fn the_proposals_of_a_turn_count_as_one_message_in_flight() {
+fn the_proposals_of_an_iteration_count_as_one_message_in_flight() {
     let mut net = led_by_one(DriverOptions::default());
     for _ in 0..3 {
         for _ in 0..50 {
             net.propose(1, "a").expect("it leads");
         }
-        net.turn(1);
+        net.iterate(1);
     }
     assert_eq!((sent(&net, 2), sent(&net, 3)), (150, 150));
 }
@@ -97,9 +97,9 @@ fn the_uncommitted_bytes_of_a_shard_are_limited() {
 fn a_follower_takes_no_records_while_too_many_wait_for_its_disk() {
     let mut net = led_by_one(DriverOptions { memory_max_bytes: 20, ..DriverOptions::default() });
     net.propose(1, "more than ten bytes").expect("it leads");
-    net.turn(1);
+    net.iterate(1);
     while net.deliver() {}
-    net.turn(2);
+    net.iterate(2);
     assert!(!net.node(2).driver.has_space_to_follow(GROUP, 1));
     net.settle();
     assert!(net.node(2).driver.has_space_to_follow(GROUP, 1));
@@ -160,10 +160,10 @@ fn a_leader_whose_disk_hangs_transfers_its_leadership() {
     assert_eq!(net.propose(1, "x"), Err(ProposeError::Stalled.to_string()));
     // From here on, no frame of node 1 becomes durable.
     for _ in 0..10 {
-        net.turn(1);
+        net.iterate(1);
         while net.deliver() {}
         for id in [2, 3] {
-            net.turn(id);
+            net.iterate(id);
             net.sync(id);
         }
     }
@@ -184,7 +184,7 @@ fn a_leader_whose_disk_hangs_sends_no_heartbeats() {
     net.trace.clear();
     for _ in 0..40 {
         (1..=3).for_each(|id| net.tick(id));
-        (1..=3).for_each(|id| net.turn(id));
+        (1..=3).for_each(|id| net.iterate(id));
         while net.deliver() {}
         for id in [2, 3] {
             net.sync(id);

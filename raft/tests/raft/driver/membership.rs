@@ -98,7 +98,7 @@ fn only_a_leader_changes_the_membership_and_it_cannot_remove_itself() {
 fn a_leader_that_is_being_removed_steps_down() {
     let mut net = led_by_one(3, &[1, 2, 3]);
     change(&mut net, 1, &[Remove(ReplicaId(2))]).expect("it leads");
-    net.turn(1);
+    net.iterate(1);
     while net.deliver() {}
     // Nodes 2 and 3 have the change; node 1 can no longer reach them.
     net.isolated = vec![1];
@@ -126,7 +126,7 @@ fn the_last_replica_elects_itself() {
             net.node(2).driver.transfer_leader(GROUP, ReplicaId(1)).expect("it can");
         }
         (0..seed).for_each(|step| {
-            net.turn(1 + step % 2);
+            net.iterate(1 + step % 2);
             net.sync(1 + step % 2);
             net.deliver();
         });
@@ -152,9 +152,9 @@ fn a_change_is_not_forgotten_once_later_entries_are_acknowledged() {
     while !writes(&net, "2 writes append 8") {
         net.sync(2);
         net.tick(1);
-        net.turn(1);
+        net.iterate(1);
         while net.deliver() {}
-        net.turn(2);
+        net.iterate(2);
     }
     net.sync(2);
     assert!(writes(&net, "2->1 AppendResponse term 6 index 8"), "{:#?}", net.trace);
@@ -162,7 +162,7 @@ fn a_change_is_not_forgotten_once_later_entries_are_acknowledged() {
     net.crash(2);
     let status = net.node(2).driver.status(GROUP).expect("the group");
     assert!(status.commit >= changed, "{status:?}");
-    net.turn(2);
+    net.iterate(2);
     assert_eq!(members(&mut net, 2), (vec![1, 2, 3], vec![4]));
 }
 
@@ -206,7 +206,7 @@ fn elects_by_an_old_majority(broken: Broken) -> bool {
             break;
         }
         for id in [1, 2, 4, 5] {
-            net.turn(id);
+            net.iterate(id);
             net.sync(id);
         }
         while net.deliver() {}
@@ -242,7 +242,7 @@ fn removed_replicas_are_needed_until_the_others_know_of_the_change() {
             let node = 1 + random() % 4;
             match random() % 16 {
                 0 => net.tick(1),
-                1..=5 => net.turn(node),
+                1..=5 => net.iterate(node),
                 6..=10 => drop(net.sync(node)),
                 _ => drop(net.deliver()),
             }

@@ -150,13 +150,13 @@ fn a_replica_that_is_fenced_or_removed_wakes_the_others() {
             true => drop(node.driver.remove(&mut node.journal, owner(1)).expect("it works")),
             false => node.driver.fence(owner(1), "a test".into()),
         }
-        net.turn(1);
+        net.iterate(1);
         pass(&mut net, ROUNDS);
         assert!(matches!(net.leader(), Some(2 | 3)));
     }
     let mut net = quiesced_net();
     net.node(2).driver.fence(owner(2), "a test".into());
-    net.turn(2);
+    net.iterate(2);
     pass(&mut net, 2);
     assert!(!quiesced(&mut net).contains(&1), "it does not know that it has lost a follower");
 }
@@ -169,7 +169,7 @@ fn a_leader_that_ends_wakes_followers_that_quiesce_without_it() {
     pass(&mut net, ROUNDS);
     assert_eq!(quiesced(&mut net), [2]);
     net.node(1).driver.fence(owner(1), "a test".into());
-    net.turn(1);
+    net.iterate(1);
     net.isolated.clear();
     pass(&mut net, ROUNDS);
     assert!(matches!(net.leader(), Some(2 | 3)));
@@ -184,7 +184,7 @@ fn a_leader_does_not_quiesce_on_an_acceptance_from_before_a_failure() {
     while rounds < ROUNDS {
         rounds += 1;
         (1..=3).for_each(|id| net.tick(id));
-        net.turn(1);
+        net.iterate(1);
         while net.deliver() {}
         if quiesced(&mut net) == [2, 3] {
             break;
@@ -192,11 +192,11 @@ fn a_leader_does_not_quiesce_on_an_acceptance_from_before_a_failure() {
         net.settle();
     }
     assert_eq!(quiesced(&mut net), [2, 3]);
-    net.turn(2);
+    net.iterate(2);
     while net.deliver() {}
     net.crash(2);
     net.node(1).driver.wake_all();
-    net.turn(3);
+    net.iterate(3);
     while net.deliver() {}
     assert!(!quiesced(&mut net).contains(&1), "the other follower has accepted an earlier offer");
 }
@@ -232,7 +232,7 @@ fn run(seed: u64, is_deaf: bool) -> Result<usize, String> {
             3 => {
                 // The beginning of a change is lost with the connections.
                 let _ = net.propose(node, "lost");
-                net.turn(node);
+                net.iterate(node);
                 net.links.clear();
             }
             _ => {}

@@ -37,7 +37,7 @@ impl Run {
     fn step(&mut self) -> Result<(), String> {
         let node = 1 + self.random(NODES);
         match self.random(113) {
-            0..=24 => self.net.turn(node),
+            0..=24 => self.net.iterate(node),
             25..=34 => {
                 self.net.node(node).journal.seal();
             }
@@ -321,7 +321,7 @@ fn replace(seed: u64, broken: Broken) -> Result<(), String> {
         }
         let node = 1 + run.random(NODES);
         match run.random(8) {
-            0..=2 => run.net.turn(node),
+            0..=2 => run.net.iterate(node),
             3..=4 => {
                 run.net.sync(node);
             }

@@ -95,7 +95,7 @@ fn execute(net: &mut Net, command: &str) -> Option<String> {
                 Err(error) => error,
             })
         }
-        "turn" => net.turn(number(1)),
+        "iterate" => net.iterate(number(1)),
         "seal" => {
             return (!net.node(number(1)).journal.seal()).then(|| "no records to write".into())
         }

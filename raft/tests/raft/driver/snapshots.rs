@@ -45,7 +45,7 @@ fn forget(net: &mut Net, id: u64, index: Index) {
     net.checkpoint(id, index);
     net.settle();
     net.forget_before(id, index);
-    // The driver reads the log start during a turn.
+    // The driver reads the log start during an iteration.
     net.tick(id);
     net.tick(id);
     net.settle();
@@ -55,12 +55,12 @@ fn forget(net: &mut Net, id: u64, index: Index) {
 fn until_offered(net: &mut Net) {
     for _ in 0..100 {
         net.tick(1);
-        net.turn(1);
+        net.iterate(1);
         if has(net, "1->3 Snapshot") {
             return;
         }
         while net.deliver() {}
-        net.turn(3);
+        net.iterate(3);
         net.sync(3);
     }
     panic!("no snapshot was offered: {:#?}", net.trace);
@@ -108,18 +108,18 @@ fn a_read_that_retention_overtakes_becomes_an_offer() {
     while !net.is_asked(1) {
         net.tick(1);
         for id in [1, 3] {
-            net.turn(id);
+            net.iterate(id);
             while net.sync(id) {}
             while net.deliver() {}
         }
     }
     net.forget_before(1, Index(11));
-    // The driver reads the log start during a turn.
+    // The driver reads the log start during an iteration.
     net.tick(1);
-    net.turn(1);
+    net.iterate(1);
     assert!(!has(&net, "1->3 Snapshot"), "{:#?}", net.trace);
     assert!(net.respond(1));
-    net.turn(1);
+    net.iterate(1);
     assert!(has(&net, "1->3 Snapshot"), "{:#?}", net.trace);
     beat(&mut net, 6);
     assert!(has(&net, "3 installed 11/6"), "{:#?}", net.trace);
@@ -147,9 +147,9 @@ fn the_power_may_fail_at_any_moment() {
         // Each step does one thing.
         for step in 0..steps {
             match step % 6 {
-                0 => net.turn(1),
+                0 => net.iterate(1),
                 1 | 4 => _ = net.deliver(),
-                2 => net.turn(3),
+                2 => net.iterate(3),
                 3 => _ = net.sync(3),
                 _ => _ = net.respond(3),
             }
@@ -174,7 +174,7 @@ fn another_leader_may_take_over_meanwhile() {
     forget(&mut net, 2, Index(11));
     until_offered(&mut net);
     while net.deliver() {}
-    net.turn(3);
+    net.iterate(3);
     net.isolated = vec![1];
     beat(&mut net, 40);
     let leader = net.leader();

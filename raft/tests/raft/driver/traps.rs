@@ -67,9 +67,9 @@ fn all_sole_voters_campaign_in_one_frame() {
             .create(&mut node.journal, owner, &replicas, start, machine())
             .expect("a new group");
     }
-    net.turn(1);
+    net.iterate(1);
     assert!(net.sync(1));
-    net.turn(1);
+    net.iterate(1);
     assert!(!net.sync(1), "one frame was enough");
     for group in 1..=100 {
         let status = net.node(1).driver.status(GroupId(group)).expect("the group");
@@ -116,7 +116,7 @@ fn proposals_are_refused_where_raft_would_panic_or_forward() {
     let refused = net.node(2).driver.propose(GroupId(9), &data(&payload));
     assert_eq!(refused, Err(ProposeError::UnknownGroup));
 
-    // The leader has just received a higher term, before any turn.
+    // The leader has just received a higher term, before any iteration.
     receive(&mut net, Message { term: 7, ..message(MessageType::MsgHeartbeat, 2, 1) });
     let refused = net.node(1).driver.propose(GROUP, &data(&payload));
     assert!(matches!(refused, Err(ProposeError::NotLeader { .. })), "{refused:?}");
@@ -129,7 +129,7 @@ fn uncommitted_bytes_are_limited_but_one_entry_always_fits() {
     net.propose(1, "larger than ten bytes").expect("the first entry is always accepted");
     let refused = Err(ProposeError::TooMuchUncommitted.to_string());
     assert_eq!(net.propose(1, "x"), refused, "the limit is reached");
-    net.turn(1);
+    net.iterate(1);
     assert_eq!(net.propose(1, "x"), refused, "the entry is written and not committed");
     net.settle();
     net.propose(1, "12345").expect("committed");
@@ -248,7 +248,7 @@ fn append(
     let message = Message { term, index: index - 1, log_term: 6, entries: vec![entry], ..sent };
     let payloads = vec![Bytes::from_static(payload)];
     net.node(2).driver.receive(Incoming { group: GROUP, message, payloads }, None);
-    net.turn(2);
+    net.iterate(2);
 }
 
 /// raft-rs learns only of the last entry of a write, which is gone here.
@@ -276,7 +276,7 @@ fn an_entry_that_was_replaced_and_restored_is_durable_only_with_its_last_write()
     receive(&mut net, Message { term: 8, commit: 7, ..message(MessageType::MsgHeartbeat, 1, 2) });
     let applied = [(); 3].map(|()| {
         assert!(net.sync(2));
-        net.turn(2);
+        net.iterate(2);
         net.node(2).driver.status(GROUP).expect("the group").applied.0
     });
     assert_eq!(applied, [6, 6, 7]);
@@ -327,7 +327,7 @@ fn messages_for_another_replica_are_dropped() {
     assert_eq!(net.node(2).driver.status(GROUP).expect("the group").term, Term(6));
 }
 
-/// The entry was proposed, and a new leader's entry replaced it before any turn. The proposer is
+/// The entry was proposed, and a new leader's entry replaced it before any iteration. The proposer is
 /// told.
 #[test]
 fn a_proposal_that_never_reached_the_log_is_truncated() {
@@ -342,7 +342,7 @@ fn a_proposal_that_never_reached_the_log_is_truncated() {
         ..message(MessageType::MsgAppend, 2, 1)
     };
     receive(&mut net, append);
-    net.turn(1);
+    net.iterate(1);
     assert_eq!(net.node(1).machine.borrow().truncations, [index]);
 }
 
@@ -411,13 +411,13 @@ fn a_group_exists_once_and_a_removed_replica_stays_removed() {
 }
 
 #[test]
-fn a_failed_journal_ends_the_turn() {
+fn a_failed_journal_ends_the_iteration() {
     let mut net = one_voter(DriverOptions::default());
     net.propose(1, "a").expect("it leads");
     let node = net.node(1);
     node.journal.failed = true;
     let failed = JournalError::Failed("the test broke it".into());
-    assert_eq!(node.driver.turn(&mut node.journal), Err(failed));
+    assert_eq!(node.driver.iterate(&mut node.journal), Err(failed));
 }
 
 /// Append messages are limited by the length of their payloads, which raft-rs does not know.
@@ -434,7 +434,7 @@ fn large_payloads_are_spread_over_messages() {
         net.propose(1, payload).expect("it leads");
     }
     net.trace.clear();
-    net.turn(1);
+    net.iterate(1);
     let sent: Vec<&String> = net.trace.iter().filter(|line| line.starts_with("1->2")).collect();
     assert_eq!(
         sent,

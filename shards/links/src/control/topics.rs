@@ -277,7 +277,7 @@ pub(super) async fn follow(
     missing.err().filter(|_| is_synced).map_or(Ok(()), Err)
 }
 
-/// The mirrors whose configurations are copied in this pass. Idle ones take turns.
+/// The mirrors whose configurations are copied in this pass. Idle ones go round-robin.
 fn due<'a>(image: &'a Image, view: &'a View, described: &Described) -> Vec<&'a Mirror> {
     let seen = view.seen.borrow();
     let idle_since = |mirror: &&Mirror| {

@@ -49,7 +49,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: RequestKind) 
         caller: Caller::of(&broker, &request),
         response: ShareResponse::default(),
         memory: broker.network().memory.charge(0),
-        fetches_in_turn: false,
+        fetches_round_robin: false,
     };
     if let Err(Refusal { code, message }) = handler.run(&body).await {
         handler.response = ShareResponse {
@@ -68,7 +68,7 @@ struct Handler<'a> {
     /// For the records, until the connection accounts for the response.
     memory: Charge,
     /// Whether the group is ordered, and the client asks one broker after the other.
-    fetches_in_turn: bool,
+    fetches_round_robin: bool,
 }
 
 /// Partitions with their indexes in a list, by shard.
@@ -135,7 +135,7 @@ impl Handler<'_> {
         let (broker, image) = (self.broker, self.broker.image());
         let config = GroupSettings::of(&broker.options().settings, &image, &asked.group);
         self.response.lock_timeout_ms = config.lock_duration().as_millis() as i32;
-        self.fetches_in_turn = config.orders_keys() && is_librdkafka(&self.request.context);
+        self.fetches_round_robin = config.orders_keys() && is_librdkafka(&self.request.context);
         let (names, most) =
             ((&*asked.group, &*asked.member), config.limit("group.share.max.share.sessions"));
         let session = sessions::enter(broker, &self.request.context, names, asked.epoch, most)?;
@@ -249,7 +249,7 @@ impl Handler<'_> {
         budget.bytes =
             budget.bytes.min(broker.metadata().config().fetch_max_bytes.min(burst.max(1)) as usize);
         let session_end = self.request.context.session_end.get();
-        let is_busy = self.fetches_in_turn && busy_members::is_busy_elsewhere(broker, holder);
+        let is_busy = self.fetches_round_robin && busy_members::is_busy_elsewhere(broker, holder);
         let max_wait =
             if is_busy { fetch.max_wait.min(busy_members::WAIT) } else { fetch.max_wait };
         let deadline = (shard.now() + max_wait).min(session_end.unwrap_or(rt::Instant::FAR));
@@ -328,7 +328,7 @@ impl Handler<'_> {
             self.memory.set(self.memory.bytes() + budget.bytes - left.bytes);
             budget = left;
             for (slot, delivery) in deliveries {
-                if self.fetches_in_turn && delivery.as_ref().is_ok_and(|it| it.has_followers) {
+                if self.fetches_round_robin && delivery.as_ref().is_ok_and(|it| it.has_followers) {
                     busy_members::announce(self.broker, holder);
                 }
                 let partition = self.partition(partitions[slot]);

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn small_topics_take_turns_at_the_shards_and_large_ones_get_several() {
+    fn small_topics_go_round_robin_to_the_shards_and_large_ones_get_several() {
         let mut state = cluster(1, SCALING_LEVEL);
         for shard in [1, 2, 3, 4, 5, 6, 7, 0] {
             assert_eq!(create(&mut state, 6), [((0, shard), 6)].into());

@@ -6,7 +6,7 @@
 //! promoted when it has caught up. The second and third voters are promoted together, because two voters tolerate no failure.
 //! A node that leaves loses its
 //! vote before it loses its place in the image, since all connections end with that. No step
-//! is remembered anywhere: each turn compares the image with the group's membership and takes the next one. So
+//! is remembered anywhere: each iteration compares the image with the group's membership and takes the next one. So
 //! it does not matter which nodes fail in between, or who leads. On shard 0.
 
 use std::cmp::Reverse;

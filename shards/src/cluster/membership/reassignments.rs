@@ -8,7 +8,7 @@
 //! their votes necessary again. No voter is removed while the others may be corrupt (`replicas/proof.rs`),
 //! or while a node with a grant to stop makes it necessary (`stops/reservation.rs`).
 //!
-//! No step is remembered anywhere: each turn compares the image with the group's membership and takes the
+//! No step is remembered anywhere: each iteration compares the image with the group's membership and takes the
 //! next one. So it does not matter which nodes fail in between, or who leads.
 
 use std::cell::RefCell;
@@ -34,7 +34,7 @@ const MOVES_MAX: usize = 8;
 /// The same for partitions below this size, which take messages rather than bytes.
 const SMALL_MOVES_MAX: usize = 64;
 const SMALL_BYTES: u64 = 256 << 10;
-/// Moves that a shard finishes in one turn.
+/// Moves that a shard finishes in one iteration.
 const FINISHED_MAX: usize = 64;
 
 /// What a move needs next.

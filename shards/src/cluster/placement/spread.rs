@@ -156,7 +156,7 @@ impl<'a> Spread<'a> {
         }
     }
 
-    /// Orders the followers of a new partition, so that they take turns at being the second replica.
+    /// Orders the followers of a new partition, so that the second replica is chosen round-robin.
     pub(super) fn order(&mut self, nodes: &mut [NodeId]) {
         let Some((leader, followers)) = nodes.split_first_mut() else { return };
         let inherits = |node: NodeId| self.inherits.get(&(*leader, node)).copied().unwrap_or(0);
@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    /// Three replicas of each partition on nodes 1, 2, ... in these racks. The nodes lead in turn.
+    /// Three replicas of each partition on nodes 1, 2, ... in these racks. Leaders are assigned round-robin.
     fn placed(racks: &[&'static str], partitions: usize) -> Vec<metadata::Assignment> {
         let all: Vec<NodeId> = (1..=racks.len() as i32).map(NodeId).collect();
         let racks =

@@ -30,7 +30,7 @@ struct Voter {
     keeps_up_on: Option<NodeId>,
 }
 
-/// One for each task that changes voters. It calls [`Reservation::prepare`] before each of its turns.
+/// One for each task that changes voters. It calls [`Reservation::prepare`] before each of its iterations.
 #[derive(Default)]
 pub(crate) struct Reservation {
     /// A leader that is to stop must know whether the others reach each other without it.

@@ -18,7 +18,7 @@ const JOINS_AT: Duration = Duration::from_secs(20);
 const BROKERS: (i8, &str) = (4, "");
 const OFFSETS: &str = "__consumer_offsets";
 
-/// Node 1 is the seed. The nodes take turns at three racks.
+/// Node 1 is the seed. The nodes are assigned to three racks round-robin.
 fn options(node: usize, nodes: usize, default_factor: &str) -> Options {
     let mut options = joining(node, nodes);
     let settings = options.settings.with("default.replication.factor", default_factor).unwrap();

@@ -134,7 +134,7 @@ async fn read_back(wal: &Wal, job: &Job, recovered: &Recovered) -> Result<(), En
     Ok(())
 }
 
-/// Does one turn like a driver: appends a few records of one or several replicas, and sometimes
+/// Runs one iteration like a driver: appends a few records of one or several replicas, and sometimes
 /// waits.
 async fn turn(shard: &Shard, wal: &Wal, job: &Job) -> Result<(), End> {
     let random = |below: u64| shard.random() % below;

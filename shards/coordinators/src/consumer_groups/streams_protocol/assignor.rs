@@ -69,7 +69,7 @@ fn previous_holders(members: &[&StreamsMember]) -> [BTreeMap<Task, Vec<usize>>; 
 struct Plan<'a> {
     targets: Vec<Tasks>,
     processes: Vec<&'a str>,
-    /// The place of each member in its process. Among equal loads it makes the processes take turns.
+    /// The place of each member in its process. Among equal loads it chooses the processes round-robin.
     ranks: Vec<usize>,
     /// The load, the rank and the index of each member.
     by_load: BTreeSet<(usize, usize, usize)>,

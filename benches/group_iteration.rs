@@ -1,5 +1,5 @@
-//! What does Raft cost per entry? Groups of one voter propose, a turn batches what they wrote, the
-//! frame becomes durable, the next turn commits: over a log in memory that does nothing but copy.
+//! What does Raft cost per entry? Groups of one voter propose, an iteration batches what they wrote, the
+//! frame becomes durable, the next iteration commits: over a log in memory that does nothing but copy.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -13,18 +13,18 @@ use wal::{
     ReplicaId, Term,
 };
 
-/// Turns between checkpoints, which keep the driver's tail of entries short.
+/// Iterations between checkpoints, which keep the driver's tail of entries short.
 const CHECKPOINT_EVERY: u32 = 64;
 const ENTRY_BYTES: usize = 1_024;
 
 pub fn bench(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("group_turn");
+    let mut group = criterion.benchmark_group("group_iteration");
     for (groups, entries) in [(1, 1), (1, 64), (100, 1), (1_000, 1)] {
         group.throughput(Throughput::Elements(groups * entries));
         let id = BenchmarkId::from_parameter(format!("{groups} groups x {entries}"));
         group.bench_function(id, |bencher| {
             let mut node = Node::new(groups);
-            bencher.iter(|| node.turn(entries));
+            bencher.iter(|| node.iterate(entries));
         });
     }
     group.finish();
@@ -78,7 +78,7 @@ struct Node {
     journal: Memory,
     counter: Rc<RefCell<Counter>>,
     groups: u64,
-    turns: u32,
+    iterations: u32,
     payload: [Bytes; 1],
 }
 
@@ -90,7 +90,7 @@ impl Node {
             journal: Memory { frame: 1, bytes: Vec::new() },
             counter: Rc::default(),
             groups,
-            turns: 0,
+            iterations: 0,
             payload: [Bytes::from(vec![7; ENTRY_BYTES])],
         };
         for group in 0..groups {
@@ -105,7 +105,7 @@ impl Node {
     }
 
     /// Every group proposes and commits so many entries.
-    fn turn(&mut self, entries: u64) {
+    fn iterate(&mut self, entries: u64) {
         let before = self.counter.borrow().0;
         let descriptor = Descriptor { records: 1, ..Descriptor::default() };
         for group in (0..self.groups).map(GroupId) {
@@ -117,21 +117,21 @@ impl Node {
         }
         self.settle();
         assert_eq!(self.counter.borrow().0 - before, self.groups * entries);
-        self.turns += 1;
-        if self.turns.is_multiple_of(CHECKPOINT_EVERY) {
+        self.iterations += 1;
+        if self.iterations.is_multiple_of(CHECKPOINT_EVERY) {
             self.checkpoint();
         }
     }
 
-    /// A turn, its frame durable, and the turn that commits it.
+    /// An iteration, its frame durable, and the iteration that commits it.
     fn settle(&mut self) {
-        self.driver.turn(&mut self.journal).expect("it never fails");
+        self.driver.iterate(&mut self.journal).expect("it never fails");
         let capacity = self.journal.bytes.capacity();
         let bytes = std::mem::replace(&mut self.journal.bytes, Vec::with_capacity(capacity));
         let frame = FrameNumber(self.journal.frame);
         self.journal.frame += 1;
         self.driver.durable(frame, &Bytes::from(bytes));
-        self.driver.turn(&mut self.journal).expect("it never fails");
+        self.driver.iterate(&mut self.journal).expect("it never fails");
         let Effects { calls, .. } = self.driver.take_effects();
         calls.into_iter().for_each(|(machine, call)| call.make(&machine));
     }
