@@ -34,11 +34,11 @@ mod reads;
 mod receipts;
 mod recent;
 mod records;
-mod revival;
 mod staged;
 mod stall;
 mod status;
 mod transfer;
+mod unclean_recovery;
 
 use std::collections::VecDeque;
 

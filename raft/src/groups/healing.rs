@@ -1,4 +1,4 @@
-//! What the groups of a shard offer for replicas that are moved, refilled or revived.
+//! What the groups of a shard offer for replicas that are reassigned, re-replicated or recovered.
 
 use std::collections::BTreeSet;
 

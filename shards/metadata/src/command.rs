@@ -24,7 +24,7 @@
 //! 17 SetFormatLevel   level u16                                                         from format level 1 on
 //! 18 ReplaceNode      node i32, node_uuid [16]                                          from format level 2 on
 //! 19 RenewReplica     group u64, replica u64, began u64
-//! 20 RevivePartitions term u64, list<{group u64, began u64, keep option<u64>, list<node i32>}>
+//! 20 RecoverPartitions term u64, list<{group u64, began u64, keep option<u64>, list<node i32>}>
 //! 21 StandBy          node i32, node_uuid [16], step u8: 1 admit | 2 end | 3 forget
 //! 22 LimitMoves       bytes_per_second u64
 //! 23 OnShards         shards u16, list<list<shard u16>>, kind u8: 4 | 6, its body       from format level 3 on
@@ -49,7 +49,7 @@ use super::backup_mark::BackupMark;
 use super::balancing::BalanceStep;
 use super::codec::{read_level, DecodeError, Writer};
 use super::error::MetaError;
-use super::healing::{self, Revival, StandByStep};
+use super::healing::{self, StandByStep, UncleanRecovery};
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
 use super::links::LinkStep;
@@ -113,10 +113,10 @@ pub enum Command {
     /// As [`Command::UnregisterBroker`], for a proposer that has asked the replicas what they can do without this
     /// node. It is refused only if the node has all replicas of a partition.
     ReplaceNode { node: NodeId, node_uuid: Uuid },
-    /// A corrupt replica gives way to a new one on the same node. `began` is as in [`Revival`].
+    /// A corrupt replica gives way to a new one on the same node. `began` is as in [`UncleanRecovery`].
     RenewReplica { group: GroupId, replica: ReplicaId, began: u64 },
     /// Partitions go on without their majority, each independently. No replica of them has reached `term`.
-    RevivePartitions { term: Term, partitions: Vec<Revival> },
+    RecoverPartitions { term: Term, partitions: Vec<UncleanRecovery> },
     /// A node is a member without replicas and without a vote.
     StandBy { node: NodeId, node_uuid: Uuid, step: StandByStep },
     /// Limits how fast all moves together copy records; 0 lifts the limit.
@@ -267,7 +267,7 @@ impl Command {
             Command::SetFormatLevel { .. } => 17,
             Command::ReplaceNode { .. } => 18,
             Command::RenewReplica { .. } => 19,
-            Command::RevivePartitions { .. } => 20,
+            Command::RecoverPartitions { .. } => 20,
             Command::StandBy { .. } => 21,
             Command::LimitMoves { .. } => 22,
             Command::OnShards { .. } => 23,
@@ -330,9 +330,9 @@ impl Command {
             Command::RenewReplica { group, replica, began } => {
                 [group.0, replica.0, *began].into_iter().for_each(|number| w.u64(number));
             }
-            Command::RevivePartitions { term, partitions } => {
+            Command::RecoverPartitions { term, partitions } => {
                 w.u64(term.0);
-                w.list(partitions, healing::write_revival);
+                w.list(partitions, healing::write_unclean_recovery);
             }
             Command::StandBy { node, node_uuid, step } => {
                 w.i32(node.0);
@@ -396,9 +396,9 @@ impl Command {
                 replica: ReplicaId(r.u64()?),
                 began: r.u64()?,
             },
-            20 => Command::RevivePartitions {
+            20 => Command::RecoverPartitions {
                 term: Term(r.u64()?),
-                partitions: r.list(healing::read_revival)?,
+                partitions: r.list(healing::read_unclean_recovery)?,
             },
             21 => Command::StandBy {
                 node: NodeId(r.i32()?),

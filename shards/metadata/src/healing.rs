@@ -20,7 +20,7 @@ use super::state::State;
 
 /// The plan for restarting a partition that has lost its majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Revival {
+pub struct UncleanRecovery {
     pub group: GroupId,
     /// [`Partition::move_began`], as the proposer has seen it.
     pub began: u64,
@@ -30,7 +30,7 @@ pub struct Revival {
     pub nodes: Assignment,
 }
 
-/// The replica that makes itself the only voter of a revived partition, in this term.
+/// The replica that makes itself the only voter of a partition after an unclean recovery, in this term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ruler {
     pub replica: ReplicaId,
@@ -116,8 +116,12 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn revive(&mut self, revival: Revival, term: Term) -> Result<(), MetaError> {
-        let Revival { group, began, keep, nodes } = revival;
+    pub(super) fn recover_partition(
+        &mut self,
+        recovery: UncleanRecovery,
+        term: Term,
+    ) -> Result<(), MetaError> {
+        let UncleanRecovery { group, began, keep, nodes } = recovery;
         let (topic, number, mut partition) = self.unchanged(group, began, keep)?;
         if let Some(replica) = keep {
             self.renew(&mut partition, |it: &Replica| it.id != replica);
@@ -215,15 +219,15 @@ impl Healing {
     }
 }
 
-pub(super) fn write_revival(w: &mut Writer, revival: &Revival) {
-    w.u64(revival.group.0);
-    w.u64(revival.began);
-    w.option(revival.keep.as_ref(), |w, replica| w.u64(replica.0));
-    write_assignment(w, &revival.nodes);
+pub(super) fn write_unclean_recovery(w: &mut Writer, recovery: &UncleanRecovery) {
+    w.u64(recovery.group.0);
+    w.u64(recovery.began);
+    w.option(recovery.keep.as_ref(), |w, replica| w.u64(replica.0));
+    write_assignment(w, &recovery.nodes);
 }
 
-pub(super) fn read_revival(r: &mut Fields<'_>) -> Result<Revival, FieldError> {
-    Ok(Revival {
+pub(super) fn read_unclean_recovery(r: &mut Fields<'_>) -> Result<UncleanRecovery, FieldError> {
+    Ok(UncleanRecovery {
         group: GroupId(r.u64()?),
         began: r.u64()?,
         keep: r.option(|r| r.u64().map(ReplicaId))?,
@@ -292,8 +296,8 @@ mod tests {
         assert_ne!(partition(&state, 0).replicas[0], replicas[0]);
 
         let (began, keep) = (partition(&state, 0).move_began(), Some(replicas[2].id));
-        let partitions = vec![Revival { group, began, keep, nodes: Vec::new() }; 2];
-        let outcome = apply(&mut state, Command::RevivePartitions { term: Term(99), partitions });
+        let partitions = vec![UncleanRecovery { group, began, keep, nodes: Vec::new() }; 2];
+        let outcome = apply(&mut state, Command::RecoverPartitions { term: Term(99), partitions });
         assert_eq!(outcome, Ok(Outcome::Each(vec![Ok(()), Err(MetaError::ReplicasChanged)])));
         assert_eq!(state.image().ruler(group).map(|it| it.replica), keep);
         let began = partition(&state, 0).move_began();
@@ -307,9 +311,13 @@ mod tests {
             (state(), Command::ReplaceNode { node: NodeId(3), node_uuid: uuid(3) });
         assert!(matches!(apply(&mut state, replace.clone()), Err(MetaError::BrokerInUse { .. })));
         let (old, seen) = (partition(&state, 1), state.image().epochs_max());
-        let partitions =
-            vec![Revival { group: old.group, began: 0, keep: None, nodes: vec![NodeId(1)] }];
-        apply(&mut state, Command::RevivePartitions { term: Term(99), partitions }).unwrap();
+        let partitions = vec![UncleanRecovery {
+            group: old.group,
+            began: 0,
+            keep: None,
+            nodes: vec![NodeId(1)],
+        }];
+        apply(&mut state, Command::RecoverPartitions { term: Term(99), partitions }).unwrap();
         assert!(state.image().partition_by_group(old.group).is_none());
         assert!(partition(&state, 1).first_term >= seen, "clients ignore lower epochs");
         apply(&mut state, replace.clone()).unwrap();

@@ -108,7 +108,7 @@ impl Command {
             Command::SetFormatLevel { level } => *level,
             Command::ReplaceNode { .. }
             | Command::RenewReplica { .. }
-            | Command::RevivePartitions { .. }
+            | Command::RecoverPartitions { .. }
             | Command::StandBy { .. }
             | Command::LimitMoves { .. } => HEALING_LEVEL,
             Command::OnShards { .. } => SCALING_LEVEL,

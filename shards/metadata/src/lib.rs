@@ -41,7 +41,7 @@ pub use command::{
     MorePartitions, NewTopic, Outcome, COMMAND_VERSION,
 };
 pub use error::{MetaError, SubmitError};
-pub use healing::{Revival, Ruler, StandByStep};
+pub use healing::{Ruler, StandByStep, UncleanRecovery};
 pub use ids::{base64url, GroupId, NodeId, ProducerIdBlock, ReplicaId, Term, TopicId};
 pub use image::{
     is_internal, AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica,

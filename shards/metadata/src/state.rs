@@ -144,8 +144,8 @@ impl State {
             Command::RenewReplica { group, replica, began } => {
                 self.renew_replica(group, replica, began)
             }
-            Command::RevivePartitions { term, partitions } => {
-                Ok(each(partitions, |revival| self.revive(revival, term)))
+            Command::RecoverPartitions { term, partitions } => {
+                Ok(each(partitions, |recovery| self.recover_partition(recovery, term)))
             }
             Command::StandBy { node, node_uuid, step } => self.stand_by(node, node_uuid, step),
             Command::LimitMoves { bytes_per_second } => Ok(self.limit_moves(bytes_per_second)),

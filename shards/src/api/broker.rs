@@ -24,7 +24,7 @@ use crate::api::groups::Groups;
 use crate::api::topics::packing::pack;
 use crate::api::{Admin, Host, Leadership, Quorum};
 use crate::cluster::healing::replacement::{self, ReplaceError};
-use crate::cluster::healing::revival;
+use crate::cluster::healing::unclean_recovery;
 use crate::config::{LeaderRacks, Settings};
 use crate::shard::controller::quorum;
 use crate::shard::disks::cordons;
@@ -159,14 +159,15 @@ impl Admin for Broker {
         &self,
         mut groups: Vec<GroupId>,
     ) -> Result<(Vec<GroupId>, Vec<GroupId>), SubmitError> {
-        let stalled = revival::stalled(self, groups.clone(), None, revival::TIMEOUT).await;
+        let stalled =
+            unclean_recovery::stalled(self, groups.clone(), None, unclean_recovery::TIMEOUT).await;
         if !stalled.is_empty() {
             self.image().require_level(HEALING_LEVEL, "an unclean election")?;
         }
         let all: BTreeSet<GroupId> = stalled.iter().map(|it| it.group).collect();
         groups.retain(|group| !all.contains(group));
         let (kept, lost): (Vec<_>, Vec<_>) = stalled.into_iter().partition(|it| it.keep.is_some());
-        revival::revive(self, &kept).await?;
+        unclean_recovery::recover(self, &kept).await?;
         Ok((lost.iter().map(|it| it.group).collect(), groups))
     }
 

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::documents::{Recovery, StalledPartition, StalledReplica};
 use super::{json, parameters};
-use crate::cluster::healing::revival::{self, Condition, Report, Stalled};
+use crate::cluster::healing::unclean_recovery::{self, Condition, Report, Stalled};
 use crate::shard::Broker;
 
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub(crate) async fn recover(broker: &Broker, request: &HttpRequest) -> HttpRespo
         let number = partition.map(|it| format!("partition {it} of ")).unwrap_or_default();
         return refuse(404, &format!("there is no {number}topic {}", topic.escape_debug()));
     }
-    let stalled = revival::stalled(broker, groups, None, revival::TIMEOUT).await;
+    let stalled = unclean_recovery::stalled(broker, groups, None, unclean_recovery::TIMEOUT).await;
     let token = token(&stalled);
     if confirm.as_ref().is_some_and(|confirmed| *confirmed != token) {
         return refuse(
@@ -52,7 +52,7 @@ pub(crate) async fn recover(broker: &Broker, request: &HttpRequest) -> HttpRespo
         );
     }
     if confirm.is_some()
-        && let Err(error) = revival::revive(broker, &stalled).await
+        && let Err(error) = unclean_recovery::recover(broker, &stalled).await
     {
         return refuse(503, &error);
     }

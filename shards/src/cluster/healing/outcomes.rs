@@ -12,7 +12,7 @@ use metadata::NodeId;
 use replication::Place;
 use wal::GroupId;
 
-use super::revival::{Condition, Stalled};
+use super::unclean_recovery::{Condition, Stalled};
 use crate::partition::doubts::{learn_from, CommittedLog};
 use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;

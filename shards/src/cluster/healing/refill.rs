@@ -12,7 +12,7 @@ use metadata::{Command, Image, NodeId, Replica, SubmitError};
 use rt::{Instant, Mutation};
 use wal::GroupId;
 
-use super::revival::{self, Stalled};
+use super::unclean_recovery::{self, Stalled};
 use crate::shard::leaders::leader_moves::LeaderMove;
 use crate::shard::nodes::view::{NodeView, Reason, Service};
 use crate::shard::replicas::source;
@@ -120,7 +120,7 @@ async fn refill(
         if !is_source(left.keep.unwrap_or(own)).await {
             return Ok(false);
         }
-        revival::revive(broker, &[left]).await?;
+        unclean_recovery::recover(broker, &[left]).await?;
     }
     broker.stats().count_refill();
     let (topic, partition) = (&*found.topic.name, found.number);

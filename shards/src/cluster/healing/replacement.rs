@@ -10,7 +10,7 @@ use metadata::{Command, Image, MetaError, NodeId, SubmitError, HEALING_LEVEL};
 use net::audit::Origin;
 use thiserror::Error;
 
-use super::revival::{self, Stalled};
+use super::unclean_recovery::{self, Stalled};
 use crate::cluster::membership::draining::partitions_on;
 use crate::shard::replicas::proof;
 use crate::shard::replicas::source;
@@ -74,7 +74,7 @@ pub(crate) async fn order(
     if is_joining(broker, node) {
         return Err(ReplaceError::Joining(node));
     }
-    give_up(broker, Origin::Request, node, accepts_loss, revival::TIMEOUT).await
+    give_up(broker, Origin::Request, node, accepts_loss, unclean_recovery::TIMEOUT).await
 }
 
 /// Whether a replacement has just been admitted and has not connected yet. Its silence does not show that it is dead.
@@ -118,7 +118,7 @@ async fn unblock_decommission(broker: &Broker, node: NodeId) -> Result<(), Repla
         let verify = move |it: Broker| async move { source::is_verified(&it, group, kept).await };
         verified.extend(broker.call(broker.shard_of(group), verify).await.then_some(stalled));
     }
-    revival::revive(broker, &verified).await?;
+    unclean_recovery::recover(broker, &verified).await?;
     let losses: Vec<String> = others.iter().map(|it| describe(&image, node, it)).collect();
     match losses.is_empty() {
         true => Ok(()),
@@ -139,7 +139,7 @@ async fn stalled_without(
     };
     check_silent()?;
     let groups = partitions_on(image, node).map(|partition| partition.group).collect();
-    let stalled = revival::stalled(broker, groups, Some(node), timeout).await;
+    let stalled = unclean_recovery::stalled(broker, groups, Some(node), timeout).await;
     // It may have been paused.
     check_silent()?;
     Ok(stalled)
@@ -186,7 +186,7 @@ async fn give_up(
     }
     let is_complete = |it: &Stalled| it.silent(&image, Some(node)).is_empty();
     let complete: Vec<Stalled> = stalled.into_iter().filter(is_complete).collect();
-    revival::revive(broker, &complete).await?;
+    unclean_recovery::recover(broker, &complete).await?;
     if !accepts_loss {
         let losses = proof::needing(broker, &image, node).await;
         if !losses.is_empty() {

@@ -106,9 +106,9 @@ fn advance(
         groups.rule_alone(Owner { group, replica }, term);
     }
     let status = groups.status(group).filter(|_| here.borrow().is_leader())?;
-    // Its leadership from before the revival must not take the move for done.
-    let is_revived = image.ruler(group).is_none_or(|ruler| status.term > ruler.term);
-    let partition = image.partition_by_group(group).filter(|_| is_revived)?.partition;
+    // Its leadership from before the unclean recovery must not take the move for done.
+    let is_recovered = image.ruler(group).is_none_or(|ruler| status.term > ruler.term);
+    let partition = image.partition_by_group(group).filter(|_| is_recovered)?.partition;
     let (membership, followers) = (groups.membership(group)?, groups.followers(group));
     let (count, count_max) = match here.borrow().log().size_bytes() < SMALL_BYTES {
         true => (&mut under_way.small, SMALL_MOVES_MAX),

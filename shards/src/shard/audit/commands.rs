@@ -76,7 +76,7 @@ pub(super) fn events(command: &Command, image: &Image) -> Vec<Option<Event>> {
         | Command::FinishMove { .. }
         | Command::LimitMoves { .. }
         | Command::RenewReplica { .. }
-        | Command::RevivePartitions { .. }
+        | Command::RecoverPartitions { .. }
         | Command::AllocateProducerIds { .. }
         | Command::ReserveEpochs { .. }
         | Command::Stop(_)

@@ -70,7 +70,7 @@ fn samples() -> Vec<(Command, &'static str)> {
         (Command::SetFormatLevel { level: 1 }, "UpdateFeatures"),
         (Command::ReplaceNode { node, node_uuid }, "ReplaceNode"),
         (Command::RenewReplica { group, replica: ReplicaId(1), began: 1 }, ""),
-        (Command::RevivePartitions { term, partitions: vec![] }, ""),
+        (Command::RecoverPartitions { term, partitions: vec![] }, ""),
         (Command::StandBy { node, node_uuid, step: StandByStep::Admit }, "AdmitNode"),
         (Command::LimitMoves { bytes_per_second: 1 }, ""),
         (Command::OnShards { choice, command: creates }, "CreateTopics"),

@@ -175,7 +175,7 @@ fn needs_trust(command: &Command) -> bool {
         | Command::SetFormatLevel { .. }
         | Command::ReplaceNode { .. }
         | Command::RenewReplica { .. }
-        | Command::RevivePartitions { .. }
+        | Command::RecoverPartitions { .. }
         | Command::StandBy { .. }
         | Command::LimitMoves { .. }
         | Command::OnShards { .. }

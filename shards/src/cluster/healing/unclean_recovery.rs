@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinators::TERMS_SKIPPED;
-use metadata::{Command, Image, NodeId, Outcome, Replica, Revival, SubmitError, HEALING_LEVEL};
+use metadata::{
+    Command, Image, NodeId, Outcome, Replica, SubmitError, UncleanRecovery, HEALING_LEVEL,
+};
 use wal::{GroupId, Term};
 
 use super::outcomes;
@@ -18,6 +20,9 @@ use crate::shard::nodes::view::NodeView;
 use crate::shard::replicas::survey::Survey;
 pub(crate) use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::Broker;
+
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::cluster::healing::revival";
 
 /// An election takes less time. Only a partition that has no majority for so long counts as stalled.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(4);
@@ -93,7 +98,7 @@ impl Stalled {
         self.replicas.iter().find(|(node, _)| Some(*node) == self.keep)?.1.as_ref()
     }
 
-    /// What a revival does to the partition, for operators.
+    /// What an unclean recovery does to the partition, for operators.
     pub(crate) fn outcome(&self) -> String {
         let name = format!("partition {} of topic {}", self.number, self.topic);
         match self.keep.zip(self.kept()) {
@@ -135,7 +140,7 @@ pub(crate) async fn stalled(
 }
 
 /// Has the partitions go on as [`Stalled::outcome`] says. After an error some of them may do so.
-pub(crate) async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitError> {
+pub(crate) async fn recover(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitError> {
     for some in stalled.chunks(PARTITIONS_MAX) {
         let image = broker.image();
         image.require_level(HEALING_LEVEL, "the recovery of a partition")?;
@@ -146,7 +151,7 @@ pub(crate) async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), S
             !view.suits_new_partitions() || view.may_receive().is_err()
         });
         let mut spread = Spread::of(&image, Budget::avoiding(tight.copied()));
-        let revival = |it: &Stalled| {
+        let unclean_recovery = |it: &Stalled| {
             let (group, began, keep) = (it.group, it.began, it.kept().map(|report| report.replica));
             let nodes = if keep.is_none() {
                 let found = image.partition_by_group(group);
@@ -154,16 +159,16 @@ pub(crate) async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), S
             } else {
                 Vec::new()
             };
-            Revival { group, began, keep, nodes }
+            UncleanRecovery { group, began, keep, nodes }
         };
-        let partitions = some.iter().map(revival).collect();
+        let partitions = some.iter().map(unclean_recovery).collect();
         let reports =
             some.iter().flat_map(|it| &it.replicas).filter_map(|(_, report)| report.as_ref());
         let term = reports.map(|report| report.term).fold(image.epochs_max(), Term::max);
-        let command = Command::RevivePartitions { term: Term(term.0 + TERMS_SKIPPED), partitions };
+        let command = Command::RecoverPartitions { term: Term(term.0 + TERMS_SKIPPED), partitions };
         let Outcome::Each(results) = broker.submit(command).await? else { continue };
         for (stalled, _) in some.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
-            tracing::warn!("{}", stalled.outcome());
+            tracing::warn!(target: LOG_TARGET, "{}", stalled.outcome());
         }
         results.into_iter().collect::<Result<(), _>>()?;
     }
