@@ -65,7 +65,7 @@ mutations! {
     /// A block from the bucket is served without its check.
     IgnoreBlockChecksum,
     /// A corrupt replica is deleted although too few other replicas have its records.
-    RefillWithoutCopies,
+    RereplicateWithoutCopies,
     /// A returning follower receives fewer bytes than clients write.
     CatchUpStarves,
     /// A node keeps its leaderships, and reports no problem, while one of its disks is slow or hangs.

@@ -64,7 +64,7 @@ pub(crate) struct NodeRow {
     pub is_alive: bool,
     pub leaders: usize,
     pub replicas: usize,
-    /// Replicas that a move adds do not count. Those that are filled again do.
+    /// Replicas that a move adds do not count. Those that are re-replicated do.
     pub behind: Vec<Asked>,
     pub records_behind: Option<i64>,
 }

@@ -424,9 +424,10 @@ impl Partition {
     /// Whether the move that is under way has added this replica, or fills it in place of a lost one.
     pub fn is_new(&self, replica: Replica) -> bool {
         self.moving.as_ref().is_some_and(|moving| {
-            let is_refill = moving.from == moving.to && moving.to.len() == self.replicas.len();
+            let is_rereplication =
+                moving.from == moving.to && moving.to.len() == self.replicas.len();
             let is_newest = self.replicas.iter().all(|other| other.id <= replica.id);
-            !moving.from.contains(&replica.node) || is_refill && is_newest
+            !moving.from.contains(&replica.node) || is_rereplication && is_newest
         })
     }
 

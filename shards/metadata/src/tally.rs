@@ -22,7 +22,7 @@ pub struct Tally {
     pub follows: BTreeMap<(NodeId, NodeId), usize>,
     /// In how many of them it has the second replica, which leads when the leader fails.
     pub inherits: BTreeMap<(NodeId, NodeId), usize>,
-    /// The partitions whose replicas move or are filled again.
+    /// The partitions whose replicas move or are re-replicated.
     pub moving: BTreeSet<GroupId>,
 }
 

@@ -1,4 +1,4 @@
-//! `GET /cluster/moves`: how far the replicas are that move or are refilled, and what they wait for.
+//! `GET /cluster/moves`: how far the replicas are that move or are re-replicated, and what they wait for.
 //!
 //! With `node=3`, only the partitions with a replica on that node count. Any shard.
 

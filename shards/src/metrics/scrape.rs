@@ -150,7 +150,7 @@ fn replication(broker: &Broker, samples: &mut Samples) {
     let help = "Partition leader elections won by replicas on the shard.";
     add("chronik_raft_elections_won_total", help, None, broker.stats().elections_won());
     let help = "Corrupt replicas discarded for re-replication from other nodes.";
-    add("chronik_replicas_refilled_total", help, None, broker.stats().refills());
+    add("chronik_replicas_refilled_total", help, None, broker.stats().rereplications());
     let help = "Times that a follower refused a corrupt record batch from its leader.";
     add("chronik_raft_refused_batches_total", help, None, broker.groups().refused_entries());
     let help = "Segment bytes verified by background scrubbing.";

@@ -20,7 +20,7 @@ use wal::{Corruption, Owner, RecoveredReplica, Wal};
 use crate::api::share::create_dead_letter_topic;
 use crate::api::topics::listings::Listings;
 use crate::cluster::balancer::Balancer;
-use crate::cluster::healing::{failed_reads, refill};
+use crate::cluster::healing::{failed_reads, rereplication};
 use crate::cluster::membership::{
     dead_nodes, draining, growth, members, overflow, pace, racks, reassignments, standing_by,
 };
@@ -203,7 +203,7 @@ fn start_shard_tasks(broker: &Broker) {
     shard.spawn(log_starts::follow(broker.clone())).detach();
     let wal = broker.wal().clone();
     shard.spawn(failed_reads::follow(shard.clone(), wal, groups(), table())).detach();
-    shard.spawn(refill::follow(broker.clone())).detach();
+    shard.spawn(rereplication::follow(broker.clone())).detach();
 }
 
 /// What shard 0 does for a member of a cluster.

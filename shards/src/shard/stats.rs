@@ -35,7 +35,7 @@ pub struct Stats {
     records_in: Cell<u64>,
     bytes_out: Cell<u64>,
     elections_won: Cell<u64>,
-    refills: Cell<u64>,
+    rereplications: Cell<u64>,
     scrubbed_bytes: Cell<u64>,
     over_total_max: Cell<u64>,
     over_address_max: Cell<u64>,
@@ -58,7 +58,7 @@ impl Default for Stats {
             records_in: Cell::default(),
             bytes_out: Cell::default(),
             elections_won: Cell::default(),
-            refills: Cell::default(),
+            rereplications: Cell::default(),
             scrubbed_bytes: Cell::default(),
             over_total_max: Cell::default(),
             over_address_max: Cell::default(),
@@ -96,12 +96,12 @@ impl Stats {
     }
 
     /// A corrupt replica has given way to a new one.
-    pub(crate) fn count_refill(&self) {
-        self.refills.set(self.refills.get() + 1);
+    pub(crate) fn count_rereplication(&self) {
+        self.rereplications.set(self.rereplications.get() + 1);
     }
 
-    pub(crate) fn refills(&self) -> u64 {
-        self.refills.get()
+    pub(crate) fn rereplications(&self) -> u64 {
+        self.rereplications.get()
     }
 
     /// The scrub has found so many bytes to be intact.

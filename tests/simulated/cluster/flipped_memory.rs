@@ -12,7 +12,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const TOPIC: &str = "spread";
 const FOUND: &str = "chronik_memory_corruptions_total";
 const REFUSED: &str = "chronik_raft_refused_batches_total";
-const REFILLED: &str = "chronik_replicas_refilled_total";
+const REREPLICATED: &str = "chronik_replicas_refilled_total";
 /// In a batch: its offset, its leader epoch, and its value.
 const PLACES: [usize; 3] = [7, 15, 100];
 
@@ -104,7 +104,7 @@ fn followers_refuse_a_corrupt_batch_and_get_it_from_the_disk() {
         assert_eq!(produce_spoiled(&cluster, bytes, flip), 0);
         assert!(metric(&cluster, 2, REFUSED) + metric(&cluster, 3, REFUSED) > 0);
         assert!(metric(&cluster, 1, FOUND) > 0);
-        assert_eq!(metric(&cluster, 1, REFILLED), 0);
+        assert_eq!(metric(&cluster, 1, REREPLICATED), 0);
         assert_eq!([3, 2, 1].map(|node| stored(&cluster, node)), ["ab"; 3]);
     }
 }
@@ -124,7 +124,7 @@ fn a_batch_that_is_corrupt_on_the_disk_too_fails_its_request() {
     };
     assert_ne!(produce_spoiled(&cluster, 200, spoil), 0);
     cluster.sim.run_for(20 * SECOND);
-    assert_eq!(metric(&cluster, 1, REFILLED), 1);
+    assert_eq!(metric(&cluster, 1, REREPLICATED), 1);
     cluster.client(|client| async move {
         let leader = client.leaders(2, TOPIC).await[0];
         assert_eq!(client.produce(leader, TOPIC, 0, &value('c', 200)).await, (0, 1));

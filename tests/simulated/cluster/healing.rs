@@ -217,7 +217,7 @@ fn a_partition_with_a_majority_is_not_recovered() {
 
 /// Nobody reads the records, so only the scrub can find the corruption. Node 1 leads.
 #[test]
-fn a_corrupt_replica_is_found_and_refilled() {
+fn a_corrupt_replica_is_found_and_rereplicated() {
     for (on, sorted, corrupt) in
         [(&[1, 2, 3][..], &[1, 2, 3][..], 1), (&[1, 2], &[1, 2], 1), (&[1, 2], &[1, 2], 2)]
     {
@@ -228,17 +228,17 @@ fn a_corrupt_replica_is_found_and_refilled() {
         cluster.sim.run_for(30 * SECOND);
         cluster.client(move |client| async move {
             let metrics = client.request(corrupt, "GET", "/metrics").await;
-            let refilled = |line: &&str| {
+            let rereplicated = |line: &&str| {
                 line.starts_with("chronik_replicas_refilled_total") && line.ends_with(" 1")
             };
-            assert_eq!(metrics.lines().filter(refilled).count(), 1, "{on:?}");
+            assert_eq!(metrics.lines().filter(rereplicated).count(), 1, "{on:?}");
             client.whole(sorted, 5).await;
         });
     }
 }
 
 #[test]
-fn two_corrupt_replicas_of_three_are_refilled_one_after_the_other() {
+fn two_corrupt_replicas_of_three_are_rereplicated_one_after_the_other() {
     let cluster = with_partition(8, 3, &[1, 2, 3], |_| {});
     corrupt_replicas(&cluster, &[1, 2]);
     cluster.sim.run_for(50 * SECOND);
@@ -336,8 +336,8 @@ fn a_corrupt_replica_stays_while_the_third_one_lags() {
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_refill_while_the_third_replica_lags() {
-    assert_revealed(Mutation::RefillWithoutCopies, 8, &["UNPROVEN"], |seed| {
+fn mutation_rereplicate_while_the_third_replica_lags() {
+    assert_revealed(Mutation::RereplicateWithoutCopies, 8, &["UNPROVEN"], |seed| {
         corrupt_while_third_lags(seed, true);
         Ok(())
     });
@@ -346,7 +346,7 @@ fn mutation_refill_while_the_third_replica_lags() {
 fn corrupt_while_third_lags(seed: u64, is_mutated: bool) {
     let cluster = with_lagging_third(seed, 3);
     if is_mutated {
-        cluster.sim.mutate(Mutation::RefillWithoutCopies);
+        cluster.sim.mutate(Mutation::RereplicateWithoutCopies);
     }
     corrupt_replicas(&cluster, &[2]);
     cluster.sim.run_for(25 * SECOND);

@@ -195,7 +195,7 @@ fn a_first_node_that_was_set_back_ends() {
 
 /// The same when only the records of a partition are missing: the node keeps running, and gets them back without a write.
 #[test]
-fn a_partition_that_was_set_back_is_refilled() {
+fn a_partition_that_was_set_back_is_rereplicated() {
     let cluster = Cluster::new(2, NODES);
     cluster.await_starts(1);
     cluster.client(|client| async move {

@@ -18,7 +18,7 @@ const EMFILE: i32 = 24;
 enum Reader {
     Consumer,
     /// A consumer, with `heal.refill_replicas = false`.
-    ConsumerWithoutRefill,
+    ConsumerWithoutRereplication,
     Follower,
     Scrub,
     /// The scrub, with the records in a kept WAL file.
@@ -38,7 +38,7 @@ fn cluster(seed: u64, reader: Reader) -> Cluster {
                 options.settings =
                     options.settings.clone().with("wal.keep.files", "always").unwrap();
             },
-            Reader::ConsumerWithoutRefill => {
+            Reader::ConsumerWithoutRereplication => {
                 |options| (options.cache_bytes, options.healing.refill_replicas) = (0, false)
             }
             _ => |options| (options.cache_bytes, options.healing.scan_bytes_per_second) = (0, 0),
@@ -80,7 +80,7 @@ fn elect_first(cluster: &Cluster) {
     });
 }
 
-fn refills(cluster: &Cluster) -> usize {
+fn rereplications(cluster: &Cluster) -> usize {
     let metrics = cluster.ask(async |client| client.request(1, "GET", "/metrics").await);
     let lines = metrics.lines().filter(|line| line.starts_with("chronik_replicas_refilled_total"));
     lines.map(|line| line.rsplit_once(' ').unwrap().1.parse::<usize>().unwrap()).sum()
@@ -99,7 +99,7 @@ fn bad_sectors(seed: u64, reader: Reader, mutation: Option<Mutation>) -> Result<
     });
     assert_eq!(segments.filter(|file| disk.spoil_file(file)).count(), 1);
     match reader {
-        Reader::Consumer | Reader::ConsumerWithoutRefill => {
+        Reader::Consumer | Reader::ConsumerWithoutRereplication => {
             assert_eq!(records_at(&cluster, 1), 0);
             cluster.sim.run_for(3 * SECOND);
             let leader = cluster.ask(async |client| client.leaders(2, "spread").await[0]);
@@ -111,11 +111,13 @@ fn bad_sectors(seed: u64, reader: Reader, mutation: Option<Mutation>) -> Result<
         Reader::Scrub | Reader::ScrubOfKept => cluster.sim.run_for(60 * SECOND),
     }
     cluster.sim.run_for(20 * SECOND);
-    match (refills(&cluster), [1, 2, 3].map(|node| records_at(&cluster, node))) {
-        (0, [0, RECORDS, RECORDS]) if reader == Reader::ConsumerWithoutRefill => Ok(()),
-        (1, [RECORDS, RECORDS, RECORDS]) if reader != Reader::ConsumerWithoutRefill => Ok(()),
-        (refills, records) => {
-            Err(format!("STUCK: {reader:?}: {refills} refills, records {records:?}"))
+    match (rereplications(&cluster), [1, 2, 3].map(|node| records_at(&cluster, node))) {
+        (0, [0, RECORDS, RECORDS]) if reader == Reader::ConsumerWithoutRereplication => Ok(()),
+        (1, [RECORDS, RECORDS, RECORDS]) if reader != Reader::ConsumerWithoutRereplication => {
+            Ok(())
+        }
+        (rereplications, records) => {
+            Err(format!("STUCK: {reader:?}: {rereplications} refills, records {records:?}"))
         }
     }
 }
@@ -129,7 +131,7 @@ fn a_replica_with_bad_sectors_is_replaced_whoever_reads_them() {
 
 #[test]
 fn an_intact_replica_leads_even_if_the_corrupt_one_is_not_replaced() {
-    bad_sectors(1, Reader::ConsumerWithoutRefill, None).unwrap();
+    bad_sectors(1, Reader::ConsumerWithoutRereplication, None).unwrap();
 }
 
 #[test]
@@ -165,7 +167,7 @@ fn a_shortage_of_memory_or_files_is_not_corruption() {
         }
     }
     cluster.sim.run_for(10 * SECOND);
-    assert_eq!((refills(&cluster), records_at(&cluster, 1)), (0, RECORDS));
+    assert_eq!((rereplications(&cluster), records_at(&cluster, 1)), (0, RECORDS));
 }
 
 #[test]
@@ -178,7 +180,7 @@ fn a_lost_kept_file_is_re_replicated_and_a_lost_table_rebuilt() {
         assert!(cluster.disk(1).remove_file(file));
         cluster.sim.run_for(60 * SECOND);
         assert_eq!(
-            (refills(&cluster), records_at(&cluster, 1)),
+            (rereplications(&cluster), records_at(&cluster, 1)),
             (usize::from(suffix == ".kept"), RECORDS)
         );
     });

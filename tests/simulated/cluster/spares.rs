@@ -200,7 +200,7 @@ fn a_partition_gets_no_spare_while_one_of_its_replicas_is_down() {
 }
 
 #[test]
-fn a_corrupt_leader_is_refilled_from_the_spare() {
+fn a_corrupt_leader_is_rereplicated_from_the_spare() {
     let cluster = cluster(1, 3);
     cluster.client(|client| async move {
         let request =

@@ -1,4 +1,4 @@
-//! How far moves, refills, the backup and a restore are.
+//! How far moves, re-replications, the backup and a restore are.
 //!
 //! The documents of the broker's own routes say that, and this picks from them.
 

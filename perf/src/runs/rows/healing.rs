@@ -35,7 +35,7 @@ const SAMPLES: usize = 3;
 const COPY_LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Node 3 gets its replicas again.
-pub(crate) fn refill(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn rereplicate(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     copy(turn, 3, |turn, cluster| {
         cluster.end(3, Signal::KILL)?;
         cluster.node(3).lose_disk()?;
@@ -53,7 +53,7 @@ pub(crate) fn moves(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// Node 3 starts with an empty directory as soon as it is killed, and nobody gives an order.
-pub(crate) fn refill_empty(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn rereplicate_empty(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut cluster = Cluster::settled(turn, &[])?;
     let partitions = turn.scaled(2_000) as usize;
     topics::create(&cluster.address(), &["empty".to_owned()], partitions, 3, &[])?;

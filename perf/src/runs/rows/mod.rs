@@ -515,7 +515,7 @@ pub static ROWS: &[Row] = &[
         setup: Setup::Fresh,
         subjects: OURS,
         figures: healing::COPY_FIGURES,
-        run: healing::refill,
+        run: healing::rereplicate,
     },
     Row {
         name: "move",
@@ -537,7 +537,7 @@ pub static ROWS: &[Row] = &[
         setup: Setup::Fresh,
         subjects: OURS,
         figures: healing::EMPTY_FIGURES,
-        run: healing::refill_empty,
+        run: healing::rereplicate_empty,
     },
     Row {
         name: "fail-over",

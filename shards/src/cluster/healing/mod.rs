@@ -4,6 +4,6 @@
 
 pub(crate) mod failed_reads;
 pub(crate) mod outcomes;
-pub(crate) mod refill;
 pub mod replacement;
+pub(crate) mod rereplication;
 pub(crate) mod unclean_recovery;

@@ -75,7 +75,7 @@ impl Broker {
     }
 
     /// Whether the corrupt replicas of this node are filled again without an operator.
-    pub(crate) fn refills(&self) -> bool {
+    pub(crate) fn rereplicates(&self) -> bool {
         // Corruption is found and reported before the first image is in use.
         self.options().healing.refill_replicas && self.nodes().format_level().get() >= HEALING_LEVEL
     }

@@ -177,7 +177,7 @@ impl PartitionTable {
     }
 
     /// The groups whose replicas here are corrupt, and have nothing that the others could not give back.
-    pub(crate) async fn refillable(&self) -> Vec<GroupId> {
+    pub(crate) async fn rereplicable(&self) -> Vec<GroupId> {
         let corrupt = |partition: PartitionRef| {
             let mut partition = partition.borrow_mut();
             partition.note_failed_copy();

@@ -415,7 +415,7 @@ impl PartitionTable {
                 "it returns with the offline data directory if its data is there, unless it is re-replicated first"
                     .to_owned()
             }
-            Some(_) if broker.refills() && !inner.diverged.borrow().contains(&owner.group) => {
+            Some(_) if broker.rereplicates() && !inner.diverged.borrow().contains(&owner.group) => {
                 "it is filled again as soon as the other replicas are healthy. If there are none, stop the broker \
                  and run `chronik-server repair`"
                     .to_owned()

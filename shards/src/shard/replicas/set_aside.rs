@@ -53,7 +53,7 @@ impl Reason {
             return Some(Reason::Recovered);
         }
         let is_replaced = may_be_corrupt || partition.is_on(broker.node_id());
-        (is_replaced && !broker.shard().is_mutated(Mutation::RefillWithoutCopies))
+        (is_replaced && !broker.shard().is_mutated(Mutation::RereplicateWithoutCopies))
             .then_some(Reason::Replaced)
     }
 

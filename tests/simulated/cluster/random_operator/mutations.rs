@@ -32,8 +32,12 @@ fn violation(seed: u64, mutation: Mutation, kinds: &[Kind]) -> Result<(), String
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_refill_without_copies() {
-    reveal(Mutation::RefillWithoutCopies, &[Kind::FlippedBit, Kind::HangingDisk], &["UNPROVEN"]);
+fn mutation_rereplicate_without_copies() {
+    reveal(
+        Mutation::RereplicateWithoutCopies,
+        &[Kind::FlippedBit, Kind::HangingDisk],
+        &["UNPROVEN"],
+    );
 }
 
 /// Only the heavy seeds keep their load while the operator waits for recovery.

@@ -20,23 +20,26 @@ use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::replicas::{proof::Copies, set_aside};
 use crate::shard::Broker;
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::cluster::healing::refill";
+
 /// Between two looks.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Between two refills of a partition on this node: a bad disk must not keep the others copying.
+/// Between two re-replications of a partition on this node: a bad disk must not keep the others copying.
 const REPEAT_AFTER: Duration = Duration::from_secs(600);
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     broker.shard().spawn(set_aside::follow(broker.clone())).detach();
-    let mut refilled = BTreeMap::<GroupId, Instant>::new();
+    let mut rereplicated = BTreeMap::<GroupId, Instant>::new();
     loop {
         broker.shard().sleep(INTERVAL).await;
-        let mut corrupt = broker.partition_table().refillable().await;
+        let mut corrupt = broker.partition_table().rereplicable().await;
         let now = broker.shard().now();
-        refilled.retain(|_, at| now.saturating_since(*at) < REPEAT_AFTER);
+        rereplicated.retain(|_, at| now.saturating_since(*at) < REPEAT_AFTER);
         let may_replace = |group| {
-            broker.refills()
-                && !refilled.contains_key(&group)
+            broker.rereplicates()
+                && !rereplicated.contains_key(&group)
                 && !broker.partition_table().is_denied(group)
         };
         // A corrupt leader gives way to an intact replica in any case.
@@ -46,23 +49,23 @@ pub(crate) async fn follow(broker: Broker) {
             continue;
         }
         let copies = Copies::of(&broker, &image, &corrupt).await;
-        let refill = async |group| {
-            (group, refill(&broker, &image, &copies, group, may_replace(group)).await)
+        let rereplicate = async |group| {
+            (group, rereplicate(&broker, &image, &copies, group, may_replace(group)).await)
         };
-        let outcomes = rt::join_all(corrupt.into_iter().map(refill).collect::<Vec<_>>()).await;
+        let outcomes = rt::join_all(corrupt.into_iter().map(rereplicate).collect::<Vec<_>>()).await;
         for (group, begun) in outcomes {
             match begun {
-                Ok(has_begun) => refilled.extend(has_begun.then_some((group, now))),
+                Ok(has_begun) => rereplicated.extend(has_begun.then_some((group, now))),
                 Err(error) => {
-                    tracing::debug!("the replica of {group} is not refilled yet: {error}")
+                    tracing::debug!(target: LOG_TARGET, "the replica of {group} is not refilled yet: {error}")
                 }
             }
         }
     }
 }
 
-/// Returns whether the refill has begun.
-async fn refill(
+/// Returns whether the re-replication has begun.
+async fn rereplicate(
     broker: &Broker,
     image: &Image,
     copies: &Copies,
@@ -122,9 +125,9 @@ async fn refill(
         }
         unclean_recovery::recover(broker, &[left]).await?;
     }
-    broker.stats().count_refill();
+    broker.stats().count_rereplication();
     let (topic, partition) = (&*found.topic.name, found.number);
-    tracing::warn!(
+    tracing::warn!(target: LOG_TARGET,
         topic,
         partition,
         "the damaged replica is filled again from the others; check the disk"
@@ -135,7 +138,7 @@ async fn refill(
 /// Whether the other voters have all records, and can commit new ones without this replica.
 fn has_copies(broker: &Broker, copies: &Copies, group: GroupId, report: &Report) -> bool {
     let own = broker.node_id();
-    if broker.shard().is_mutated(Mutation::RefillWithoutCopies) {
+    if broker.shard().is_mutated(Mutation::RereplicateWithoutCopies) {
         return copies.latest.has_majority(group, Some(own));
     }
     // A replica that still runs keeps the partition writable while another one cannot write, or stops.
