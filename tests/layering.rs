@@ -383,7 +383,7 @@ const WITHOUT_BROKER: &[&str] = &[
     "api/records/produce/append.rs",
     "api/records/produce/batch_wait.rs",
     // Background tasks and metrics.
-    "cluster/healing/failed_reads.rs",
+    "cluster/replica_recovery/failed_reads.rs",
     "metrics/activity.rs",
     "metrics/expiry.rs",
     "shard/disks/moves.rs",

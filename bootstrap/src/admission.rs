@@ -18,8 +18,8 @@ use shards::api::audit::{note_refused_node, Origin};
 use shards::config::PeerOptions;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
-    Command, Configs, Endpoint, Image, MetaError, StandByStep, SubmitError, HEALING_LEVEL,
-    META_GROUP, RAFT_ENDPOINT,
+    Command, Configs, Endpoint, Image, MetaError, StandByStep, SubmitError, META_GROUP,
+    RAFT_ENDPOINT, REPLICA_RECOVERY_LEVEL,
 };
 use shards::nodes::raft_address;
 use shards::removal::has_member;
@@ -259,10 +259,11 @@ async fn admit(
         if let Some(refusal) = make_space(broker, applicants, from, wish).await {
             return Some(refusal);
         }
-        let command = match wish.stands_by && broker.image().format_level() >= HEALING_LEVEL {
-            true => Command::StandBy { node, node_uuid, step: StandByStep::Admit },
-            false => Command::AdmitNode { node, node_uuid },
-        };
+        let command =
+            match wish.stands_by && broker.image().format_level() >= REPLICA_RECOVERY_LEVEL {
+                true => Command::StandBy { node, node_uuid, step: StandByStep::Admit },
+                false => Command::AdmitNode { node, node_uuid },
+            };
         match broker.submit_for(Origin::Join, command).await {
             Ok(_) => tracing::info!(target: "audit", host = from.address.host, "Node {node} is admitted to the cluster"),
             Err(SubmitError::Refused(MetaError::BrokerIdTaken { .. })) => tracing::warn!(

@@ -134,7 +134,7 @@ async fn find(
         Box::pin(growth::begin((shard, data, &network), (cluster, &config), identity)).await?;
         stored = formation_driver::stored(data).await?;
     }
-    let (has_metadata, may_change_id) = (identity.founded, options.healing.may_change_id);
+    let (has_metadata, may_change_id) = (identity.founded, options.replica_recovery.may_change_id);
     let pinned = options.cluster_id;
     let met = Demand::met_by(&options.security, options.security.profile);
     let qualities = Qualities { met, retention: options.settings.to_remember() };
@@ -179,9 +179,9 @@ fn own_of<'a>(
 async fn wish(data: &Dir, options: &Options, is_member: bool) -> std::io::Result<Wish> {
     let stands_by = !is_member && aside::rejoins(data).await?;
     let was_rejected = duplicates::was_rejected(data, options.settings.node()).await?;
-    let replaces = match options.healing {
-        healing if !healing.replace_nodes || was_rejected => Replaces::Nobody,
-        healing if healing.may_change_id => Replaces::AtSameAddress,
+    let replaces = match options.replica_recovery {
+        recovery if !recovery.replace_nodes || was_rejected => Replaces::Nobody,
+        recovery if recovery.may_change_id => Replaces::AtSameAddress,
         _ => Replaces::Anywhere,
     };
     Ok(Wish { replaces, stands_by })

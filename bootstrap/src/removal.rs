@@ -8,7 +8,7 @@ use std::time::Duration;
 use formation::{Body, Message};
 use rt::{Dir, Shard};
 use shards::config::Options;
-use shards::metadata::{HEALING_LEVEL, META_GROUP};
+use shards::metadata::{META_GROUP, REPLICA_RECOVERY_LEVEL};
 use shards::{Broker, End};
 
 use crate::aside;
@@ -55,7 +55,7 @@ pub(crate) async fn watch(broker: Broker, request: Message, identity: Identity) 
 
 /// Prepares a pod for joining again.
 pub(crate) async fn prepare_rejoin(shard: &Shard, data: &Dir, options: &Options) {
-    if !options.healing.rejoins || !options.healing.replace_nodes {
+    if !options.replica_recovery.rejoins || !options.replica_recovery.replace_nodes {
         return;
     }
     match aside::note_removal(shard, data).await {
@@ -71,5 +71,5 @@ pub(crate) async fn prepare_rejoin(shard: &Shard, data: &Dir, options: &Options)
 fn lacks_standbys(broker: &Broker, identity: &Identity) -> bool {
     let controller = broker.controller();
     let level = identity.format_level.max(controller.image().format_level());
-    (identity.founded || controller.is_current()) && level < HEALING_LEVEL
+    (identity.founded || controller.is_current()) && level < REPLICA_RECOVERY_LEVEL
 }

@@ -10,8 +10,8 @@
 //! every call is refused, and whoever waits in [`Groups::failure`] stops the process.
 
 mod checksums;
-mod healing;
 mod overtaken;
+mod replica_recovery;
 mod space;
 mod ticks;
 mod transfer;

@@ -16,8 +16,8 @@ mod queues;
 pub mod repair;
 pub mod shard;
 
-pub use cluster::healing::replacement;
 pub use cluster::membership::{decides, removal};
+pub use cluster::replica_recovery::replacement;
 pub use cluster::{balancer, node_tls, protection, retention, stops};
 pub use node::lifecycle;
 pub use shard::controller::levels::Release;

@@ -128,7 +128,7 @@ impl Topic {
         panic!("the disk does not fill up");
     }
 
-    fn heals(&mut self, broker: &Broker) {
+    fn recovers(&mut self, broker: &Broker) {
         eventually("produce is accepted again", || self.offer(broker).is_ok());
     }
 
@@ -195,13 +195,13 @@ fn a_disk_at_its_reserve_refuses_records_and_nothing_else() {
     kept.delete_records(&broker, 10);
     kept.check(&broker);
     gone.delete(&broker);
-    kept.heals(&broker);
+    kept.recovers(&broker);
     kept.check(&broker);
 }
 
 #[test]
 #[ignore = "needs root and a small file system: run tests/disks.sh"]
-fn a_full_disk_is_served_from_started_on_and_healed() {
+fn a_full_disk_is_served_from_started_on_and_recovered() {
     let mut broker = start("0");
     let mut kept = Topic::create(&broker, "kept", &[]);
     let mut gone = Topic::create(&broker, "gone", &[]);
@@ -245,7 +245,7 @@ fn a_full_disk_is_served_from_started_on_and_healed() {
 
     drop(foreign);
     broker.restart();
-    kept.heals(&broker);
+    kept.recovers(&broker);
     kept.check(&broker);
     gone.check(&broker);
 
@@ -253,7 +253,7 @@ fn a_full_disk_is_served_from_started_on_and_healed() {
     let foreign = Foreign::fill();
     kept.produce_until_refused(&broker);
     gone.delete(&broker);
-    kept.heals(&broker);
+    kept.recovers(&broker);
     kept.check(&broker);
     drop(foreign);
     broker.assert_alive();
@@ -284,7 +284,7 @@ fn copy_on_write_without_space_stops_the_broker_which_says_why() {
     drop(foreign);
     assert!(Command::new("sync").arg("--file-system").arg(disk()).status().unwrap().success());
     broker.restart();
-    kept.heals(&broker);
+    kept.recovers(&broker);
     kept.check(&broker);
 }
 

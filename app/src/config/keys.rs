@@ -407,7 +407,7 @@ const BROKER: &[Key] = &[
         "Whether a node with an empty data directory automatically replaces the member with the \
          same ID, once that member has been unreachable for 30 seconds and no partition depends \
          on it. A decommissioned pod rejoins as a new node.",
-        |config, value| config.broker.healing.replace_nodes = value.flag(),
+        |config, value| config.broker.replica_recovery.replace_nodes = value.flag(),
     ),
     key(
         Section::Cluster,
@@ -416,7 +416,7 @@ const BROKER: &[Key] = &[
         Default::Is("true"),
         "Whether this node automatically deletes and re-replicates a corrupt replica, provided \
          that the partition's other replicas are healthy.",
-        |config, value| config.broker.healing.refill_replicas = value.flag(),
+        |config, value| config.broker.replica_recovery.refill_replicas = value.flag(),
     ),
     key(
         Section::Cluster,
@@ -425,7 +425,7 @@ const BROKER: &[Key] = &[
         Default::Is("4194304"),
         "The rate, in bytes per second, at which this node scrubs its segments in the background \
          to detect corruption. 0 disables scrubbing.",
-        |config, value| config.broker.healing.scan_bytes_per_second = value.number(),
+        |config, value| config.broker.replica_recovery.scan_bytes_per_second = value.number(),
     ),
     key(
         Section::Cluster,
@@ -435,7 +435,7 @@ const BROKER: &[Key] = &[
         "Whether to restore rack-aware placement automatically, by reassigning replicas to racks \
          that have no replica of the partition. A target node must have been up for five minutes. \
          This also overrides manual assignments.",
-        |config, value| config.broker.healing.repair_racks = value.flag(),
+        |config, value| config.broker.replica_recovery.repair_racks = value.flag(),
     ),
     key(
         Section::Cluster,

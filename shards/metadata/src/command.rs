@@ -49,12 +49,12 @@ use super::backup_mark::BackupMark;
 use super::balancing::BalanceStep;
 use super::codec::{read_level, DecodeError, Writer};
 use super::error::MetaError;
-use super::healing::{self, StandByStep, UncleanRecovery};
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
 use super::links::LinkStep;
 use super::policy::PolicyStep;
 use super::provisional::{self, Provisional};
+use super::replica_recovery::{self, StandByStep, UncleanRecovery};
 use super::restore::RestoreStep;
 use super::retention::RetentionStep;
 use super::shard_choice::ShardChoice;
@@ -332,7 +332,7 @@ impl Command {
             }
             Command::RecoverPartitions { term, partitions } => {
                 w.u64(term.0);
-                w.list(partitions, healing::write_unclean_recovery);
+                w.list(partitions, replica_recovery::write_unclean_recovery);
             }
             Command::StandBy { node, node_uuid, step } => {
                 w.i32(node.0);
@@ -398,12 +398,12 @@ impl Command {
             },
             20 => Command::RecoverPartitions {
                 term: Term(r.u64()?),
-                partitions: r.list(healing::read_unclean_recovery)?,
+                partitions: r.list(replica_recovery::read_unclean_recovery)?,
             },
             21 => Command::StandBy {
                 node: NodeId(r.i32()?),
                 node_uuid: Uuid::from_bytes(r.array()?),
-                step: healing::read_step(r)?,
+                step: replica_recovery::read_step(r)?,
             },
             22 => Command::LimitMoves { bytes_per_second: r.u64()? },
             23 => read_on_shards(r)?,

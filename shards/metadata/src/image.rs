@@ -17,11 +17,11 @@ use wal::Owner;
 use super::access::Access;
 use super::balancing::Balancing;
 use super::command::{Assignment, ConfigResource, Endpoint};
-use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::links::Links;
 use super::policy::Policy;
 use super::provisional::Provisional;
+use super::replica_recovery::ReplicaRecovery;
 use super::restore::Restore;
 use super::retention::Retention;
 use super::sizes;
@@ -52,7 +52,7 @@ pub struct Image {
     pub(super) members: Arc<BTreeMap<NodeId, Member>>,
     /// Those of them that are being removed.
     pub(super) leaving: Arc<BTreeSet<NodeId>>,
-    pub(super) healing: Arc<Healing>,
+    pub(super) replica_recovery: Arc<ReplicaRecovery>,
     pub(super) restore: Option<Arc<Restore>>,
     pub(super) links: Arc<Links>,
     pub(super) stops: Arc<Stops>,
@@ -174,7 +174,7 @@ impl Image {
             format_level: 0,
             members: Arc::default(),
             leaving: Arc::default(),
-            healing: Arc::default(),
+            replica_recovery: Arc::default(),
             restore: None,
             links: Arc::default(),
             stops: Arc::default(),

@@ -51,7 +51,7 @@ impl State {
         let image = self.change();
         Arc::make_mut(&mut image.brokers).retain(|id, _| *id == node);
         Arc::make_mut(&mut image.members).retain(|id, _| *id == node);
-        (image.leaving, image.healing, image.stops) = Default::default();
+        (image.leaving, image.replica_recovery, image.stops) = Default::default();
         Arc::make_mut(&mut image.balancing).cordoned.retain(|id| *id == node);
         for topic in old.topics() {
             let mut kept = Topic::clone(topic);

@@ -38,8 +38,8 @@ const ENABLED: [&str; 13] = [
      Share groups keep all their waits.",
 ];
 
-/// The level from which on the cluster heals.
-pub const HEALING_LEVEL: u16 = 2;
+/// The level from which on the cluster recovers replicas.
+pub const REPLICA_RECOVERY_LEVEL: u16 = 2;
 
 /// The level from which on a cluster uses large machines and many nodes well.
 pub const SCALING_LEVEL: u16 = 3;
@@ -110,7 +110,7 @@ impl Command {
             | Command::RenewReplica { .. }
             | Command::RecoverPartitions { .. }
             | Command::StandBy { .. }
-            | Command::LimitMoves { .. } => HEALING_LEVEL,
+            | Command::LimitMoves { .. } => REPLICA_RECOVERY_LEVEL,
             Command::OnShards { .. } => SCALING_LEVEL,
             Command::Restore { .. } => BUCKET_LEVEL,
             Command::MarkBackup { .. } => OWNERSHIP_LEVEL,

@@ -15,7 +15,6 @@ mod changes;
 mod codec;
 mod command;
 mod error;
-mod healing;
 mod ids;
 mod image;
 mod leaving;
@@ -23,6 +22,7 @@ mod level;
 mod links;
 pub mod policy;
 mod provisional;
+mod replica_recovery;
 mod restore;
 pub mod retention;
 mod shard_choice;
@@ -41,19 +41,19 @@ pub use command::{
     MorePartitions, NewTopic, Outcome, COMMAND_VERSION,
 };
 pub use error::{MetaError, SubmitError};
-pub use healing::{Ruler, StandByStep, UncleanRecovery};
 pub use ids::{base64url, GroupId, NodeId, ProducerIdBlock, ReplicaId, Term, TopicId};
 pub use image::{
     is_internal, AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica,
     Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
 pub use level::{
-    enabled_between, BALANCING_LEVEL, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, KEPT_FILES_LEVEL,
-    LINKS_LEVEL, OWNERSHIP_LEVEL, POLICY_LEVEL, QUEUES_LEVEL, SAFE_DEFAULTS_LEVEL, SCALING_LEVEL,
-    SITES_LEVEL, STOPS_LEVEL, WINDOW_CHANGES_LEVEL,
+    enabled_between, BALANCING_LEVEL, BUCKET_LEVEL, FORMAT_LEVEL, KEPT_FILES_LEVEL, LINKS_LEVEL,
+    OWNERSHIP_LEVEL, POLICY_LEVEL, QUEUES_LEVEL, REPLICA_RECOVERY_LEVEL, SAFE_DEFAULTS_LEVEL,
+    SCALING_LEVEL, SITES_LEVEL, STOPS_LEVEL, WINDOW_CHANGES_LEVEL,
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
 pub use provisional::Provisional;
+pub use replica_recovery::{Ruler, StandByStep, UncleanRecovery};
 pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;
 pub use state::{State, FIRST_TERM};

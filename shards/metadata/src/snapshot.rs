@@ -46,12 +46,12 @@ use super::command::{
     read_assignment, read_config, read_endpoint, read_member, read_resource, read_topic_id,
     write_assignment, write_endpoint, write_member, write_resource,
 };
-use super::healing::Healing;
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic};
 use super::links::Links;
 use super::policy::{Policy, Protection};
 use super::provisional::{read_marks, write_marks};
+use super::replica_recovery::ReplicaRecovery;
 use super::restore::Restore;
 use super::retention::Retention;
 use super::state::State;
@@ -68,7 +68,7 @@ const HAS_ACCESS: u32 = 3;
 /// The first version with a format level. It is written at level 1.
 const HAS_LEVEL: u32 = 4;
 /// The version of format level 2.
-const HAS_HEALING: u32 = 5;
+const HAS_REPLICA_RECOVERY: u32 = 5;
 /// It is written only while a restore is under way.
 const HAS_RESTORE: u32 = 6;
 /// It is written once there is a backup mark, which needs format level 6.
@@ -109,7 +109,7 @@ impl State {
             0 if access.is_empty() => HAS_LEAVING,
             0 => HAS_ACCESS,
             1 => HAS_LEVEL,
-            _ => HAS_HEALING,
+            _ => HAS_REPLICA_RECOVERY,
         };
         if version >= HAS_ACCESS {
             body.list(&access, write_change);
@@ -117,8 +117,8 @@ impl State {
         if version >= HAS_LEVEL {
             body.u16(self.image.format_level);
         }
-        if version >= HAS_HEALING {
-            self.image.healing.write(&mut body);
+        if version >= HAS_REPLICA_RECOVERY {
+            self.image.replica_recovery.write(&mut body);
         }
         if version >= HAS_MARK {
             body.bool(self.image.restore.is_some());
@@ -289,8 +289,8 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     if version >= HAS_LEVEL {
         image.format_level = read_level(r)?;
     }
-    if version >= HAS_HEALING {
-        image.healing = Arc::new(Healing::read(r)?);
+    if version >= HAS_REPLICA_RECOVERY {
+        image.replica_recovery = Arc::new(ReplicaRecovery::read(r)?);
     }
     if version == HAS_RESTORE || (version >= HAS_MARK && r.bool()?) {
         image.restore = Some(Arc::new(Restore::read(r)?));

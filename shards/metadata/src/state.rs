@@ -277,7 +277,7 @@ impl State {
         Arc::make_mut(&mut image.brokers).remove(&node);
         Arc::make_mut(&mut image.members).remove(&node);
         Arc::make_mut(&mut image.leaving).remove(&node);
-        Arc::make_mut(&mut image.healing).standing_by.remove(&node);
+        Arc::make_mut(&mut image.replica_recovery).standing_by.remove(&node);
         Arc::make_mut(&mut image.stops).forget(node);
         Arc::make_mut(&mut image.balancing).cordoned.remove(&node);
     }

@@ -9,7 +9,7 @@ use metadata::{Broker, Command, GroupId, Image, NodeId, Outcome, TopicId};
 use net::audit::Origin;
 use net::ConnectionContext;
 
-use crate::cluster::healing::replacement::ReplaceError;
+use crate::cluster::replica_recovery::replacement::ReplaceError;
 use crate::config::{Options, Settings};
 pub use crate::shard::cluster_view::Leadership;
 pub use crate::shard::controller::quorum::{Quorum, Voter};

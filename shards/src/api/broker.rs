@@ -11,7 +11,7 @@ use coordinators::consumer_groups::runtime::Coordinators;
 use metadata::balancing::BalanceStep;
 use metadata::sizes::Sizes;
 use metadata::{
-    Command, Image, NodeId, Outcome, SubmitError, TopicId, BALANCING_LEVEL, HEALING_LEVEL,
+    Command, Image, NodeId, Outcome, SubmitError, TopicId, BALANCING_LEVEL, REPLICA_RECOVERY_LEVEL,
 };
 use net::audit::Origin;
 use net::state_limits::{Claimant, Share, StateLimits};
@@ -23,8 +23,8 @@ use crate::api::groups::find_coordinator::named_leader;
 use crate::api::groups::Groups;
 use crate::api::topics::packing::pack;
 use crate::api::{Admin, Host, Leadership, Quorum};
-use crate::cluster::healing::replacement::{self, ReplaceError};
-use crate::cluster::healing::unclean_recovery;
+use crate::cluster::replica_recovery::replacement::{self, ReplaceError};
+use crate::cluster::replica_recovery::unclean_recovery;
 use crate::config::{LeaderRacks, Settings};
 use crate::shard::controller::quorum;
 use crate::shard::disks::cordons;
@@ -162,7 +162,7 @@ impl Admin for Broker {
         let stalled =
             unclean_recovery::stalled(self, groups.clone(), None, unclean_recovery::TIMEOUT).await;
         if !stalled.is_empty() {
-            self.image().require_level(HEALING_LEVEL, "an unclean election")?;
+            self.image().require_level(REPLICA_RECOVERY_LEVEL, "an unclean election")?;
         }
         let all: BTreeSet<GroupId> = stalled.iter().map(|it| it.group).collect();
         groups.retain(|group| !all.contains(group));

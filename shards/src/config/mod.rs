@@ -54,8 +54,8 @@ pub use layers::{BrokerView, Source, Synonym};
 pub(crate) use leader_racks::LeaderRacks;
 pub use link_sources::{LinkSource, LinkSources};
 pub use options::{
-    Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions,
-    HealingOptions, Method, Options, PeerOptions, ReplicationOptions, SchemaRegistryOptions,
+    Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions, Method,
+    Options, PeerOptions, ReplicaRecoveryOptions, ReplicationOptions, SchemaRegistryOptions,
 };
 pub use profile::Profile;
 pub use timings::Timings;

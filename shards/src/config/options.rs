@@ -173,7 +173,7 @@ impl ReplicationOptions {
 
 /// What a cluster mends without an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HealingOptions {
+pub struct ReplicaRecoveryOptions {
     /// A node with an empty data directory takes the place of the member with its id.
     pub replace_nodes: bool,
     /// A corrupt replica is copied again from the others.
@@ -188,9 +188,9 @@ pub struct HealingOptions {
     pub may_change_id: bool,
 }
 
-impl Default for HealingOptions {
+impl Default for ReplicaRecoveryOptions {
     fn default() -> Self {
-        HealingOptions {
+        ReplicaRecoveryOptions {
             replace_nodes: true,
             refill_replicas: true,
             scan_bytes_per_second: 4 << 20,
@@ -208,7 +208,7 @@ pub struct Options {
     /// The only cluster that this node may belong to. With it, the node never bootstraps one.
     pub cluster_id: Option<replication::ClusterId>,
     pub replication: ReplicationOptions,
-    pub healing: HealingOptions,
+    pub replica_recovery: ReplicaRecoveryOptions,
     pub security: SecurityOptions,
     pub data_dir: PathBuf,
     /// Additional data directories, each on a disk of its own.
@@ -348,7 +348,7 @@ impl Options {
             cluster: None,
             cluster_id: None,
             replication: ReplicationOptions::default(),
-            healing: HealingOptions::default(),
+            replica_recovery: ReplicaRecoveryOptions::default(),
             security: SecurityOptions::default(),
             data_dir,
             more_data_dirs: Vec::new(),

@@ -17,7 +17,7 @@ use serde_json::json;
 use super::documents::{Drain, Replacement};
 use super::json;
 use super::parameters;
-use crate::cluster::healing::replacement::{self, ReplaceError};
+use crate::cluster::replica_recovery::replacement::{self, ReplaceError};
 use crate::shard::Broker;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

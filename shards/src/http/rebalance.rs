@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 
 use metadata::balancing::BalanceStep;
 use metadata::{
-    Assignment, Command, GroupId, Image, Outcome, StandByStep, SubmitError, TopicId, HEALING_LEVEL,
+    Assignment, Command, GroupId, Image, Outcome, StandByStep, SubmitError, TopicId,
+    REPLICA_RECOVERY_LEVEL,
 };
 use net::audit::Origin;
 use net::{HttpRequest, HttpResponse};
@@ -68,7 +69,7 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpResponse, SubmitErro
         return Ok(HttpResponse::text(409, text));
     }
     if asked.rate.is_some() {
-        image.require_level(HEALING_LEVEL, "a rate for moves")?;
+        image.require_level(REPLICA_RECOVERY_LEVEL, "a rate for moves")?;
     }
     let (loads, budget) = measure(broker, &image).await;
     let hint = if able.len() < nodes { " (cordoned nodes do not count)" } else { "" };

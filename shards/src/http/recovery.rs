@@ -6,13 +6,13 @@
 //! ```
 //! Without `partition`, all partitions of the topic that have no majority are meant. Any shard.
 
-use metadata::{NodeId, HEALING_LEVEL};
+use metadata::{NodeId, REPLICA_RECOVERY_LEVEL};
 use net::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use super::documents::{Recovery, StalledPartition, StalledReplica};
 use super::{json, parameters};
-use crate::cluster::healing::unclean_recovery::{self, Condition, Report, Stalled};
+use crate::cluster::replica_recovery::unclean_recovery::{self, Condition, Report, Stalled};
 use crate::shard::Broker;
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub(crate) async fn recover(broker: &Broker, request: &HttpRequest) -> HttpRespo
     if broker.nodes().network().is_none() {
         return refuse(409, &"this broker stands alone: stop it, and run `chronik-server repair`");
     }
-    if let Err(error) = image.require_level(HEALING_LEVEL, "the recovery of a partition") {
+    if let Err(error) = image.require_level(REPLICA_RECOVERY_LEVEL, "the recovery of a partition") {
         return refuse(409, &error);
     }
     let numbered = image.topic(&topic).into_iter().flat_map(|topic| (0..).zip(&topic.partitions));

@@ -5,8 +5,8 @@
 use metadata::META_GROUP;
 
 use crate::api::diagnosis::node as diagnosis;
-use crate::cluster::healing::outcomes;
 use crate::cluster::membership::dead_nodes;
+use crate::cluster::replica_recovery::outcomes;
 use crate::cluster::{node_tls, stops};
 use crate::shard::controller::decided::DECIDED;
 use crate::shard::controller::levels::{Release, RELEASE};

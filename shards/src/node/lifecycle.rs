@@ -20,10 +20,10 @@ use wal::{Corruption, Owner, RecoveredReplica, Wal};
 use crate::api::share::create_dead_letter_topic;
 use crate::api::topics::listings::Listings;
 use crate::cluster::balancer::Balancer;
-use crate::cluster::healing::{failed_reads, rereplication};
 use crate::cluster::membership::{
     dead_nodes, draining, growth, members, overflow, pace, racks, reassignments, standing_by,
 };
+use crate::cluster::replica_recovery::{failed_reads, rereplication};
 use crate::cluster::stops;
 use crate::cluster::throttle;
 use crate::config::Options;
@@ -173,7 +173,7 @@ fn start_tasks(broker: &Broker) {
     if broker.nodes().network().is_some() {
         start_shard_tasks(broker);
     }
-    if broker.options().healing.scan_bytes_per_second > 0 {
+    if broker.options().replica_recovery.scan_bytes_per_second > 0 {
         shard.spawn(scrub::follow(broker.clone())).detach();
     }
     if shard.id().0 == 0 {
@@ -226,7 +226,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(synced::watch(broker.clone())).detach();
     shard.spawn(standing_by::follow(broker.clone())).detach();
     shard.spawn(pace::lift_when_done(broker.clone())).detach();
-    if broker.options().healing.repair_racks {
+    if broker.options().replica_recovery.repair_racks {
         shard.spawn(racks::follow(broker.clone())).detach();
     }
 }

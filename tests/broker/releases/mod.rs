@@ -5,7 +5,6 @@
 
 mod api;
 mod contents;
-mod healing;
 mod history;
 mod level_10;
 mod level_11;
@@ -18,6 +17,7 @@ mod offline;
 mod outputs;
 mod queues;
 mod recording;
+mod replica_recovery;
 mod retention;
 mod rolling;
 mod schemas;

@@ -8,7 +8,9 @@ use super::levels::wait_for_highest_level;
 use super::links::Source;
 use super::nodes::Nodes;
 use super::setup::Setup;
-use super::{contents, directory_of, files_below, has_levels, has_links, healing, offline};
+use super::{
+    contents, directory_of, files_below, has_levels, has_links, offline, replica_recovery,
+};
 use super::{has_grants, has_holes, has_policy, level_10, level_11, level_9};
 use super::{mirrors, surface, tiered, workload, ENDINGS, FIRST};
 use crate::cluster::Cluster;
@@ -136,7 +138,7 @@ fn record_cluster(
     eventually("a topic is compacted", || is_compacted(&cluster.node(1).data_dir().join("topics")));
     if has_levels(release) {
         workload::leader_racks(&nodes);
-        healing::break_and_heal(&mut cluster, &setup, program);
+        replica_recovery::break_and_recover(&mut cluster, &setup, program);
         source.into_iter().for_each(|source| workload::level_8(&setup, &nodes, source));
         // One cluster keeps these commands in its log, and the other their results in a snapshot.
         if ending == "stopped" {

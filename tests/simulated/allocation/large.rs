@@ -68,7 +68,7 @@ impl Node {
             (options.wal_budget_bytes, options.disk_reserve_bytes) = (64 << 20, 0);
             options.security.has_acls = true;
             options.security.super_users = vec!["User:ANONYMOUS".into()];
-            options.healing.scan_bytes_per_second = 0;
+            options.replica_recovery.scan_bytes_per_second = 0;
             let _broker = bootstrap::start(&shard, &Arc::new(options), |_| {}).await.unwrap();
             std::future::pending().await
         });

@@ -194,7 +194,7 @@ fn replicas_move_to_a_rack_that_has_none_only_if_a_setting_says_so() {
     }
     let repairing = |options: &mut Options| {
         two_racks(options);
-        options.healing.repair_racks = true;
+        options.replica_recovery.repair_racks = true;
     };
     for (tune, left) in [(two_racks as fn(&mut Options), 4), (repairing, 0)] {
         let cluster = with_a_new_node(4, tune);
@@ -214,7 +214,7 @@ fn replicas_move_to_a_rack_that_has_none_only_if_a_setting_says_so() {
 #[test]
 fn a_removed_pod_stands_by_until_it_gets_replicas_or_goes_away() {
     for_seeds(4, |seed| {
-        let cluster = with_a_new_node(seed, |options| options.healing.rejoins = true);
+        let cluster = with_a_new_node(seed, |options| options.replica_recovery.rejoins = true);
         let remove_and_return = |times| {
             cluster.client(
                 |client| async move { drop(client.post(1, "/cluster/remove?node=4").await) },

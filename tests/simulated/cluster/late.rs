@@ -127,7 +127,8 @@ fn a_node_that_has_lost_its_disk_is_refused() {
         let late = 1 + seed as usize % NODES;
         let mut times = [Duration::ZERO; NODES];
         times[late - 1] = Duration::from_secs(4);
-        let cluster = Cluster::tuned(seed, &times, |options| options.healing.replace_nodes = false);
+        let cluster =
+            Cluster::tuned(seed, &times, |options| options.replica_recovery.replace_nodes = false);
         cluster.await_starts(1);
         cluster.client(move |client| async move { use_all(&client, late).await });
         for wiped in [late, late % NODES + 1] {

@@ -36,7 +36,7 @@ impl Stage {
         let cluster = Cluster::tuned(1, &vec![Duration::ZERO; nodes], |options| {
             let settings = options.settings.clone();
             options.settings = settings.with("transaction.state.log.num.partitions", "1").unwrap();
-            options.healing.refill_replicas = false;
+            options.replica_recovery.refill_replicas = false;
         });
         cluster.await_starts(1);
         let producer = cluster.ask(async move |client| {

@@ -38,10 +38,12 @@ fn cluster(seed: u64, reader: Reader) -> Cluster {
                 options.settings =
                     options.settings.clone().with("wal.keep.files", "always").unwrap();
             },
-            Reader::ConsumerWithoutRereplication => {
-                |options| (options.cache_bytes, options.healing.refill_replicas) = (0, false)
-            }
-            _ => |options| (options.cache_bytes, options.healing.scan_bytes_per_second) = (0, 0),
+            Reader::ConsumerWithoutRereplication => |options| {
+                (options.cache_bytes, options.replica_recovery.refill_replicas) = (0, false)
+            },
+            _ => |options| {
+                (options.cache_bytes, options.replica_recovery.scan_bytes_per_second) = (0, 0)
+            },
         },
     );
     cluster.await_starts(1);

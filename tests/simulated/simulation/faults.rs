@@ -223,7 +223,7 @@ impl Stage {
         Ok(met)
     }
 
-    /// No space for a while: nothing is lost, nobody stops, and it heals by itself. A node that
+    /// No space for a while: nothing is lost, nobody stops, and it recovers by itself. A node that
     /// is started meanwhile, or was just being started, may refuse, or find that its log has no space
     /// to go on.
     fn full_disk(&mut self) -> Result<(), Violation> {

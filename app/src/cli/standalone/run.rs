@@ -13,8 +13,8 @@ use bootstrap::{FormationError, StartError};
 use rt::thread_channel::ThreadReceiver;
 use rt::{uring, IoBackend, Shard};
 use shards::config::{
-    Acknowledge, HealingOptions, ListenerOptions, Options, SchemaRegistryOptions, SecurityOptions,
-    Settings,
+    Acknowledge, ListenerOptions, Options, ReplicaRecoveryOptions, SchemaRegistryOptions,
+    SecurityOptions, Settings,
 };
 use shards::log::CacheBudget;
 use shards::metadata::NodeId;
@@ -495,10 +495,10 @@ fn broker_options(
     let config = &attempt.config;
     let configured = identity_options(config);
     Ok(Options {
-        healing: HealingOptions {
+        replica_recovery: ReplicaRecoveryOptions {
             rejoins: config.is_pod,
             may_change_id: config.lacks_node_id,
-            ..configured.healing
+            ..configured.replica_recovery
         },
         bind_addr: bound.ip(),
         kafka_port: bound.port(),

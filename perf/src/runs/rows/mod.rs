@@ -6,7 +6,6 @@ mod cluster;
 mod cost;
 mod endurance;
 mod exactly_once;
-mod healing;
 mod housekeeping;
 pub mod idle;
 mod latency;
@@ -16,6 +15,7 @@ mod production;
 mod reading;
 mod recovery;
 mod remote;
+mod replica_recovery;
 mod secured;
 mod sites;
 mod steady;
@@ -514,8 +514,8 @@ pub static ROWS: &[Row] = &[
         target: ">= 80% of the throughput; no partition silent for 1 s",
         setup: Setup::Fresh,
         subjects: OURS,
-        figures: healing::COPY_FIGURES,
-        run: healing::rereplicate,
+        figures: replica_recovery::COPY_FIGURES,
+        run: replica_recovery::rereplicate,
     },
     Row {
         name: "move",
@@ -525,8 +525,8 @@ pub static ROWS: &[Row] = &[
         target: ">= 80% of the throughput; no partition silent for 1 s",
         setup: Setup::Fresh,
         subjects: OURS,
-        figures: healing::COPY_FIGURES,
-        run: healing::moves,
+        figures: replica_recovery::COPY_FIGURES,
+        run: replica_recovery::moves,
     },
     Row {
         name: "refill-empty",
@@ -536,8 +536,8 @@ pub static ROWS: &[Row] = &[
         target: "whole within 45 s of its start",
         setup: Setup::Fresh,
         subjects: OURS,
-        figures: healing::EMPTY_FIGURES,
-        run: healing::rereplicate_empty,
+        figures: replica_recovery::EMPTY_FIGURES,
+        run: replica_recovery::rereplicate_empty,
     },
     Row {
         name: "fail-over",

@@ -10,7 +10,7 @@ use net::ErrorCode;
 
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
-use crate::cluster::healing::replacement::ReplaceError;
+use crate::cluster::replica_recovery::replacement::ReplaceError;
 
 pub(crate) async fn handle<A: Admin>(
     admin: &A,

@@ -2,7 +2,7 @@
 //!
 //! A preferred election returns partitions to their first replicas in the order of `leader.racks`. An unclean one has a partition without a
 //! majority go on with the best replica that runs, which may lack acknowledged records
-//! (`cluster/healing/unclean_recovery.rs`). An unknown type of election is refused as Kafka
+//! (`cluster/replica_recovery/unclean_recovery.rs`). An unknown type of election is refused as Kafka
 //! does it: by the request's code and by that of each partition that is named, and not at all where
 //! the list of partitions is empty.
 

@@ -93,7 +93,7 @@ async fn drain(broker: &Broker, node: NodeId) {
 }
 
 /// Whether a partition has two voters, of which this node is down. A reassignment could not proceed, and would only
-/// hide that the other replica has every committed record (`healing/replacement.rs`).
+/// hide that the other replica has every committed record (`replica_recovery/replacement.rs`).
 fn needs_dead_node(broker: &Broker, image: &Image, group: GroupId, node: NodeId) -> bool {
     let is_pair = |it: &Partition| it.replicas.len() == 2 && it.moving.is_none();
     !broker.nodes().is_heard_of(node)

@@ -20,8 +20,8 @@ use wal::{Index, ReplicaId};
 
 use super::draining;
 use super::voters::{self, Candidate, Standing, VOTERS_MAX};
-use crate::cluster::healing::replacement::SILENCE;
 use crate::cluster::placement::Racks;
+use crate::cluster::replica_recovery::replacement::SILENCE;
 use crate::cluster::stops::reservation::Reservation;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::Broker;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metadata::{Command, NodeId, StandByStep, SubmitError};
 
-use crate::cluster::healing::replacement::SILENCE;
+use crate::cluster::replica_recovery::replacement::SILENCE;
 use crate::shard::Broker;
 
 /// Between two looks at the image.

@@ -102,9 +102,9 @@ proptest! {
         let facts = Facts { image: &image, settings, loads, able: &all, full: &[], budget: Budget::default() };
         let balanced = planner::plan(facts, &Goal::of_rebalance(true, None), Pace::AtOnce).unwrap();
         let mut spread = Spread::of(&image, Budget::default());
-        let healed = partitions.iter().filter_map(|old| spread.without_dead(old, all[0], &all[1..]));
+        let recovered = partitions.iter().filter_map(|old| spread.without_dead(old, all[0], &all[1..]));
         let racks = Racks::of(&image);
-        for nodes in balanced.moves.into_iter().map(|planned| planned.to).chain(healed) {
+        for nodes in balanced.moves.into_iter().map(|planned| planned.to).chain(recovered) {
             prop_assert_eq!(distinct(&nodes), 3);
             prop_assert!(racks.count(&nodes) >= racks.count(&all[..3]));
         }

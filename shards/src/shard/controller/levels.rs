@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::{
-    Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
+    Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, REPLICA_RECOVERY_LEVEL,
 };
 use net::audit::Origin;
 use replication::Place;
@@ -61,9 +61,9 @@ impl Broker {
         let Some(network) = self.nodes().network() else { return };
         network.demand_level(level);
         self.nodes().format_level().set(level.max(self.nodes().format_level().get()));
-        if level >= HEALING_LEVEL {
+        if level >= REPLICA_RECOVERY_LEVEL {
             self.groups().enable_term_nonces();
-            if self.options().healing.replace_nodes {
+            if self.options().replica_recovery.replace_nodes {
                 network.hear_successors();
             }
         }
@@ -71,13 +71,15 @@ impl Broker {
 
     /// Whether a node with an empty data directory can take the place of a member without an operator.
     pub fn replaces_nodes(&self) -> bool {
-        self.options().healing.replace_nodes && self.image().format_level() >= HEALING_LEVEL
+        self.options().replica_recovery.replace_nodes
+            && self.image().format_level() >= REPLICA_RECOVERY_LEVEL
     }
 
     /// Whether the corrupt replicas of this node are filled again without an operator.
     pub(crate) fn rereplicates(&self) -> bool {
         // Corruption is found and reported before the first image is in use.
-        self.options().healing.refill_replicas && self.nodes().format_level().get() >= HEALING_LEVEL
+        self.options().replica_recovery.refill_replicas
+            && self.nodes().format_level().get() >= REPLICA_RECOVERY_LEVEL
     }
 
     /// What these nodes run, as far as they respond within `timeout`.

@@ -71,7 +71,7 @@ pub(crate) fn is_disk_corruption(corruption: &Corruption) -> bool {
 /// Whether this node re-replicates its metadata instead of exiting.
 pub(crate) fn is_enabled(shard: &rt::Shard, options: &crate::config::Options) -> bool {
     options.cluster.is_some()
-        && options.healing.refill_replicas
+        && options.replica_recovery.refill_replicas
         && !shard.is_mutated(Mutation::CorruptMetadataStopsNode)
 }
 

@@ -8,7 +8,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use metadata::{Image, NodeId, HEALING_LEVEL};
+use metadata::{Image, NodeId, REPLICA_RECOVERY_LEVEL};
 use net::registry::FRAME_MAX_BYTES;
 
 use crate::config::{batches, BrokerView};
@@ -47,7 +47,8 @@ impl BatchLimits {
 impl Broker {
     /// The longest record batch that all nodes accept, even if a topic allows more.
     pub(crate) fn batch_max_bytes(&self) -> u64 {
-        if self.nodes().network().is_none() || self.image().format_level() >= HEALING_LEVEL {
+        if self.nodes().network().is_none() || self.image().format_level() >= REPLICA_RECOVERY_LEVEL
+        {
             return FRAME_MAX_BYTES.into();
         }
         let lowest = self.nodes().batch_limits().lowest_bytes();
@@ -80,7 +81,7 @@ impl Broker {
             limits.warned_of.set(max_bytes);
             let node = limits.lowest.get().map_or(self.node_id(), |(node, _)| node);
             tracing::warn!(
-                "below format level {HEALING_LEVEL}, node {node} accepts batches of up to {max_bytes} bytes, because of \
+                "below format level {REPLICA_RECOVERY_LEVEL}, node {node} accepts batches of up to {max_bytes} bytes, because of \
                  its wal_budget_bytes and number of shards. These topics allow larger ones, which are refused with \
                  MESSAGE_TOO_LARGE: {}. Upgrade all nodes, and run `chronik-server cluster upgrade`",
                 beyond.join(", ")

@@ -25,7 +25,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     let shard = broker.shard();
-    let rate = broker.options().healing.scan_bytes_per_second.div_ceil(shard.count().into());
+    let rate =
+        broker.options().replica_recovery.scan_bytes_per_second.div_ceil(shard.count().into());
     shard.sleep(FIRST_PAUSE).await;
     while !broker.shutdown().has_begun() {
         let began = shard.now();

@@ -50,7 +50,7 @@ fn restart_and_serve(cluster: &Cluster, node: usize) {
 }
 
 /// The quorum needs the node, and the node has kept its partitions, also after another restart.
-fn assert_healed(cluster: &Cluster, node: usize) {
+fn assert_recovered(cluster: &Cluster, node: usize) {
     cluster.crash(node, CrashKind::PowerCut);
     cluster.crash(2, CrashKind::Kill);
     restart_and_serve(cluster, node);
@@ -67,7 +67,7 @@ pub(super) fn flipped_bit(seed: u64, mutation: Option<Mutation>) {
     cluster.crash(node, CrashKind::Kill);
     flip(&cluster, node, if is_in_snapshot { "/data/meta" } else { "/data/wal" });
     restart_and_serve(&cluster, node);
-    assert_healed(&cluster, node);
+    assert_recovered(&cluster, node);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn the_power_fails_while_corrupt_metadata_is_replaced() {
         }
     }
     restart_and_serve(&cluster, 3);
-    assert_healed(&cluster, 3);
+    assert_recovered(&cluster, 3);
 }
 
 /// Its replicas would be created again under their old ids, and vote without their entries.
@@ -149,7 +149,7 @@ fn a_node_whose_last_entry_is_corrupt_is_not_taken_for_a_restored_one() {
     cluster.crash(3, CrashKind::Kill);
     flip(&cluster, 3, "/data/wal");
     restart_and_serve(&cluster, 3);
-    assert_healed(&cluster, 3);
+    assert_recovered(&cluster, 3);
 }
 
 /// Only nodes 1 and 3 have the last topic. If node 3 voted for node 2, the topic would be lost.
@@ -193,5 +193,5 @@ fn a_running_node_replaces_corrupt_metadata() {
     assert_eq!(cluster.take_refusals(), []);
     let has_snapshot = cluster.disk(3).files().iter().any(|file| file.starts_with("/data/meta"));
     assert!(has_snapshot, "node 3 has not fetched the metadata");
-    assert_healed(&cluster, 3);
+    assert_recovered(&cluster, 3);
 }

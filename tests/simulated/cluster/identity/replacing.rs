@@ -12,7 +12,7 @@ use crate::cluster::write;
 fn with_admitted_replacement(is_pod: bool) -> Cluster {
     let cluster = three_nodes(1, None, move |machine| {
         let mut options = Discovery::Join.options(machine);
-        options.healing.rejoins = is_pod;
+        options.replica_recovery.rejoins = is_pod;
         options
     });
     cluster.wipe(3);

@@ -29,7 +29,7 @@ const VALUE_BYTES: usize = 600;
 pub(super) const LOCAL_RECORDS: i64 = 30;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// So many seconds may a backup need to become whole, besides the time that its backlog takes at this rate.
-const HEALING_SECONDS: u64 = 240;
+const RECOVERY_SECONDS: u64 = 240;
 const THROTTLED_BYTES_PER_S: u64 = 40_000;
 
 /// The value at each acknowledged offset.
@@ -298,7 +298,7 @@ impl Operator {
         let segments = bucket.objects().keys().filter(|it| it.starts_with("segments/")).count();
         let scrub_seconds = if has_losses { segments as u64 } else { 0 };
         // A throttled store also refuses retries and restore points, so at least half of its rate must be useful.
-        while seconds < HEALING_SECONDS + scrub_seconds + 2 * backlog_bytes / THROTTLED_BYTES_PER_S
+        while seconds < RECOVERY_SECONDS + scrub_seconds + 2 * backlog_bytes / THROTTLED_BYTES_PER_S
         {
             self.stage.run_for(4_000, 4_000)?;
             seconds += 4;

@@ -244,7 +244,7 @@ fn with_small_budgets(mut options: Options, request_memory_bytes: u64) -> Option
     options.kept.producers = 300;
     options.replication.snapshot_threshold = 2;
     // Its reads would count as those of a drill.
-    options.healing.scan_bytes_per_second = 0;
+    options.replica_recovery.scan_bytes_per_second = 0;
     options
 }
 

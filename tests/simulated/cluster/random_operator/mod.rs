@@ -197,7 +197,7 @@ impl Settings {
         // Consumers must reach the segments.
         options.cache_bytes = 256 << 10;
         options.replication.snapshot_threshold = 6;
-        options.healing.rejoins = self.are_pods;
+        options.replica_recovery.rejoins = self.are_pods;
         options.partitions_per_shard = if self.are_pods { 1 } else { 2 };
         if let Some(Some(security)) = self.security.get(&node) {
             security.apply(&mut options);

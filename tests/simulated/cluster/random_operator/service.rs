@@ -14,7 +14,7 @@ use super::kinds::Kind;
 use super::{Operator, PROBE};
 use crate::cluster::client::produce_request;
 
-const HEALING_MS: u64 = 5_000;
+const RECOVERY_MS: u64 = 5_000;
 /// The longest latency that counts as normal. A write takes a few milliseconds without faults.
 const LATENCY_MAX: Duration = Duration::from_millis(250);
 /// A leader keeps leading on a disk whose operations take this long.
@@ -29,7 +29,7 @@ const NOTICE_FULL: Duration = Duration::from_millis(1_500);
 impl Operator {
     pub(super) fn check_service(&mut self) -> Result<(), String> {
         let (healthy, Some(before)) = (self.healthy(), self.view()) else { return Ok(()) };
-        self.stage.run_for(HEALING_MS, HEALING_MS)?;
+        self.stage.run_for(RECOVERY_MS, RECOVERY_MS)?;
         let Some(view) = self.view().filter(|_| self.healthy() == healthy) else { return Ok(()) };
         let is_majority = |nodes: &[usize]| {
             2 * nodes.iter().filter(|node| healthy.contains(node)).count() > nodes.len()
@@ -62,7 +62,7 @@ impl Operator {
                 it.topic == PROBE && it.replicas.contains(node) && is_majority(&it.replicas)
             };
             if !self.settings.borrow().has_second_disk && view.partitions.iter().any(is_written) {
-                self.stage.run_for(HEALING_MS, HEALING_MS)?;
+                self.stage.run_for(RECOVERY_MS, RECOVERY_MS)?;
                 if self.is_ready(*node) {
                     return Err(format!(
                         "UNTRUE: node {node} reports no problem, but its disk hangs"

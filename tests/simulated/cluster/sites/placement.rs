@@ -40,7 +40,8 @@ fn assert_risks(cluster: &Cluster, risks: [(bool, usize); 3]) {
 #[ignore = "long: tests/simulate.sh --long runs it"]
 fn replicas_end_up_in_three_sites_also_if_one_was_down() {
     let plan = Plan { nodes: 9, ..Plan::new(TRIANGLE_MS) };
-    let cluster = plan.tuned(|options| options.healing.repair_racks = true).with_topic("fra", 9);
+    let cluster =
+        plan.tuned(|options| options.replica_recovery.repair_racks = true).with_topic("fra", 9);
     assert_balanced(&cluster, 3);
     let mut leaders = cluster.leaders(1);
     leaders.sort_unstable();

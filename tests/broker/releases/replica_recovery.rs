@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 use crate::support::http::get;
 use crate::support::{eventually, running};
 
-pub fn break_and_heal(cluster: &mut Cluster, setup: &Setup, program: &Path) {
+pub fn break_and_recover(cluster: &mut Cluster, setup: &Setup, program: &Path) {
     corrupt_a_replica(cluster);
     let (nodes, first) = (Nodes::of_cluster(cluster), cluster.address(1));
     let succeeds = |line: &str| {
@@ -30,15 +30,15 @@ pub fn break_and_heal(cluster: &mut Cluster, setup: &Setup, program: &Path) {
     assert!(succeeds(&create));
     let produce = |number| _ = workload::send(&nodes, "recovered", number, workload::plain(1, 100));
     (0..3).for_each(produce);
-    wait_until_healed(cluster);
+    wait_until_recovered(cluster);
     cluster.node(3).kill();
     eventually("it is replaced", || succeeds("cluster remove 3 --replace --accept-loss"));
     cluster.begin_at(3, running(program), tempfile::tempdir().unwrap(), &setup.member_flags(3));
     cluster.wait_for(&[3]);
-    wait_until_healed(cluster);
+    wait_until_recovered(cluster);
     (0..3).for_each(produce);
     eventually("it is balanced", || succeeds("cluster rebalance --replicas --rate=50MiB"));
-    wait_until_healed(cluster);
+    wait_until_recovered(cluster);
 }
 
 fn corrupt_a_replica(cluster: &mut Cluster) {
@@ -56,13 +56,13 @@ fn corrupt_a_replica(cluster: &mut Cluster) {
     segment.write_all_at(b"corrupt", 1000).unwrap();
     node.restart();
     node.wait_for_line("the damaged replica is filled again");
-    wait_until_healed(cluster);
+    wait_until_recovered(cluster);
 }
 
-fn wait_until_healed(cluster: &Cluster) {
-    let is_healed = |node| {
+fn wait_until_recovered(cluster: &Cluster) {
+    let is_recovered = |node| {
         get(cluster.port(node), "/cluster/moves").body.contains("\"moves\":[]")
             && cluster_command(&cluster.address(node), &["status"]).1.contains("are in sync")
     };
-    eventually("the cluster has healed", || (1..=3).all(is_healed));
+    eventually("the cluster has healed", || (1..=3).all(is_recovered));
 }

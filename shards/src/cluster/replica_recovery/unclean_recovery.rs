@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use coordinators::TERMS_SKIPPED;
 use metadata::{
-    Command, Image, NodeId, Outcome, Replica, SubmitError, UncleanRecovery, HEALING_LEVEL,
+    Command, Image, NodeId, Outcome, Replica, SubmitError, UncleanRecovery, REPLICA_RECOVERY_LEVEL,
 };
 use wal::{GroupId, Term};
 
@@ -143,7 +143,7 @@ pub(crate) async fn stalled(
 pub(crate) async fn recover(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitError> {
     for some in stalled.chunks(PARTITIONS_MAX) {
         let image = broker.image();
-        image.require_level(HEALING_LEVEL, "the recovery of a partition")?;
+        image.require_level(REPLICA_RECOVERY_LEVEL, "the recovery of a partition")?;
         rt::join_all(Vec::from_iter(some.iter().map(|it| outcomes::pass_on(broker, it)))).await;
         let able = broker.cluster().nodes_that(NodeView::may_store);
         let tight = able.iter().filter(|node| {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{Command, Image, MetaError, NodeId, SubmitError, HEALING_LEVEL};
+use metadata::{Command, Image, MetaError, NodeId, SubmitError, REPLICA_RECOVERY_LEVEL};
 use net::audit::Origin;
 use thiserror::Error;
 
@@ -15,6 +15,9 @@ use crate::cluster::membership::draining::partitions_on;
 use crate::shard::replicas::proof;
 use crate::shard::replicas::source;
 use crate::shard::Broker;
+
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::cluster::healing::replacement";
 
 /// For so long a member must have been silent before the cluster gives it up by itself.
 pub(crate) const SILENCE: Duration = crate::shard::nodes::view::DOWN_AFTER;
@@ -36,7 +39,7 @@ pub enum ReplaceError {
     TooSoon { node: NodeId, silent: Duration },
     #[error(
         "{count} partition(s) have no majority without node {node}, such as one of topic {topic}, and none can be \
-         recovered below format level {HEALING_LEVEL}. Start their nodes, or delete these topics"
+         recovered below format level {REPLICA_RECOVERY_LEVEL}. Start their nodes, or delete these topics"
     )]
     NeededForGood { node: NodeId, count: usize, topic: Arc<str> },
     #[error(
@@ -169,7 +172,7 @@ async fn give_up(
     let node_uuid = image.member(node).ok_or(unknown)?.uuid;
     let submit = |command| broker.submit_for(origin, command);
     let stalled = stalled_without(broker, &image, node, timeout).await?;
-    if image.format_level() < HEALING_LEVEL {
+    if image.format_level() < REPLICA_RECOVERY_LEVEL {
         if let Some(first) = stalled.first().filter(|_| !accepts_loss) {
             return Err(ReplaceError::NeededForGood {
                 node,
@@ -202,7 +205,7 @@ async fn give_up(
             count => ReplaceError::Halfway { node, count, error },
         }
     })?;
-    tracing::warn!(
+    tracing::warn!(target: LOG_TARGET,
         "the data of node {node} is given up: the next node with this id gets its replicas"
     );
     Ok(losses)

@@ -50,7 +50,7 @@ pub enum StandByStep {
 
 /// The part of the image that format level 2 adds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Healing {
+pub(super) struct ReplicaRecovery {
     pub standing_by: BTreeSet<NodeId>,
     /// Until the move that fills the other replicas is finished.
     pub rulers: BTreeMap<GroupId, Ruler>,
@@ -60,20 +60,20 @@ pub(super) struct Healing {
 impl Image {
     /// The members that get no replica and no vote for now, by id.
     pub fn standing_by(&self) -> impl ExactSizeIterator<Item = NodeId> + '_ {
-        self.healing.standing_by.iter().copied()
+        self.replica_recovery.standing_by.iter().copied()
     }
 
     pub fn stands_by(&self, node: NodeId) -> bool {
-        self.healing.standing_by.contains(&node)
+        self.replica_recovery.standing_by.contains(&node)
     }
 
     pub fn ruler(&self, group: GroupId) -> Option<Ruler> {
-        self.healing.rulers.get(&group).copied()
+        self.replica_recovery.rulers.get(&group).copied()
     }
 
     /// How fast all moves together may copy records.
     pub fn move_bytes_per_second(&self) -> Option<u64> {
-        Some(self.healing.move_bytes_per_second).filter(|rate| *rate > 0)
+        Some(self.replica_recovery.move_bytes_per_second).filter(|rate| *rate > 0)
     }
 
     /// Whether any partition has a replica on a node.
@@ -126,7 +126,7 @@ impl State {
         if let Some(replica) = keep {
             self.renew(&mut partition, |it: &Replica| it.id != replica);
             self.put_partition(topic, number, partition);
-            self.healing().rulers.insert(group, Ruler { replica, term });
+            self.replica_recovery().rulers.insert(group, Ruler { replica, term });
             return Ok(());
         }
         self.check_assignments(&topic.name, std::slice::from_ref(&nodes))?;
@@ -169,11 +169,11 @@ impl State {
             StandByStep::Admit if !is_member => {
                 self.admit(node, uuid)?;
                 if !is_used {
-                    self.healing().standing_by.insert(node);
+                    self.replica_recovery().standing_by.insert(node);
                 }
             }
             StandByStep::End if is_member && stands_by => {
-                self.healing().standing_by.remove(&node);
+                self.replica_recovery().standing_by.remove(&node);
             }
             StandByStep::Forget if is_member && stands_by && !is_used => self.forget(node),
             _ => {}
@@ -182,24 +182,24 @@ impl State {
     }
 
     pub(super) fn limit_moves(&mut self, bytes_per_second: u64) -> Outcome {
-        if self.image.healing.move_bytes_per_second != bytes_per_second {
-            self.healing().move_bytes_per_second = bytes_per_second;
+        if self.image.replica_recovery.move_bytes_per_second != bytes_per_second {
+            self.replica_recovery().move_bytes_per_second = bytes_per_second;
         }
         Outcome::Done
     }
 
     pub(super) fn forget_ruler(&mut self, group: GroupId) {
         if self.image.ruler(group).is_some() {
-            self.healing().rulers.remove(&group);
+            self.replica_recovery().rulers.remove(&group);
         }
     }
 
-    fn healing(&mut self) -> &mut Healing {
-        Arc::make_mut(&mut self.change().healing)
+    fn replica_recovery(&mut self) -> &mut ReplicaRecovery {
+        Arc::make_mut(&mut self.change().replica_recovery)
     }
 }
 
-impl Healing {
+impl ReplicaRecovery {
     pub(crate) fn write(&self, w: &mut Writer) {
         w.list(&self.standing_by, |w, node| w.i32(node.0));
         w.list(&self.rulers, |w, (group, Ruler { replica, term })| {
@@ -208,14 +208,14 @@ impl Healing {
         w.u64(self.move_bytes_per_second);
     }
 
-    pub(crate) fn read(r: &mut Fields<'_>) -> Result<Healing, FieldError> {
+    pub(crate) fn read(r: &mut Fields<'_>) -> Result<ReplicaRecovery, FieldError> {
         let standing_by = r.list(|r| r.i32().map(NodeId))?.into_iter().collect();
         let rulers = r.list(|r| {
             let (group, replica) = (GroupId(r.u64()?), ReplicaId(r.u64()?));
             Ok::<_, FieldError>((group, Ruler { replica, term: Term(r.u64()?) }))
         })?;
         let rulers = rulers.into_iter().collect();
-        Ok(Healing { standing_by, rulers, move_bytes_per_second: r.u64()? })
+        Ok(ReplicaRecovery { standing_by, rulers, move_bytes_per_second: r.u64()? })
     }
 }
 
@@ -247,7 +247,7 @@ pub(super) fn read_step(r: &mut Fields<'_>) -> Result<StandByStep, DecodeError> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Command, NewTopic, TopicId, HEALING_LEVEL};
+    use crate::{Command, NewTopic, TopicId, REPLICA_RECOVERY_LEVEL};
 
     fn uuid(node: i32) -> Uuid {
         Uuid::from_u128(node as u128)
@@ -267,7 +267,7 @@ mod tests {
         let found =
             Command::FormCluster { cluster_id: uuid(9), feature_level: 1, members: Vec::new() };
         apply(&mut state, found).unwrap();
-        apply(&mut state, Command::SetFormatLevel { level: HEALING_LEVEL }).unwrap();
+        apply(&mut state, Command::SetFormatLevel { level: REPLICA_RECOVERY_LEVEL }).unwrap();
         for (node, node_uuid) in (1..=3).map(|id| (NodeId(id), uuid(id))) {
             apply(&mut state, Command::AdmitNode { node, node_uuid }).unwrap();
             let (endpoints, rack) = (Vec::new(), None);

@@ -94,7 +94,7 @@ fn a_node_with_an_empty_disk_takes_its_own_place_after_thirty_seconds() {
 fn a_setting_keeps_the_empty_node_out() {
     let options = |node, nodes| {
         let mut options = joining(node, nodes);
-        options.healing.replace_nodes = false;
+        options.replica_recovery.replace_nodes = false;
         options
     };
     let cluster = Cluster::with_options(2, &[Duration::ZERO; 3], options);
@@ -249,7 +249,7 @@ fn two_corrupt_replicas_of_three_are_rereplicated_one_after_the_other() {
 #[test]
 fn a_corrupt_replica_stays_if_the_other_one_only_seems_intact() {
     let cluster =
-        with_partition(9, 3, &[1, 2], |options| options.healing.scan_bytes_per_second = 0);
+        with_partition(9, 3, &[1, 2], |options| options.replica_recovery.scan_bytes_per_second = 0);
     corrupt_replicas(&cluster, &[1, 2]);
     cluster.client(|client| async move {
         client.in_sync(1, "spread", &[1, 2]).await;
@@ -300,7 +300,7 @@ fn corrupt_replicas(cluster: &Cluster, nodes: &[usize]) {
 #[test]
 fn corrupt_replicas_stay_without_an_intact_one_or_if_a_setting_says_so() {
     let settings: [(Tune, &[usize]); 2] =
-        [(|_| {}, &[1, 2, 3]), (|options| options.healing.refill_replicas = false, &[1])];
+        [(|_| {}, &[1, 2, 3]), (|options| options.replica_recovery.refill_replicas = false, &[1])];
     for (tune, corrupt) in settings {
         let cluster = with_partition(7, 3, &[3, 1, 2], tune);
         corrupt_replicas(&cluster, corrupt);
@@ -399,7 +399,7 @@ fn a_corrupt_replica_keeps_its_segments_until_its_successor_has_caught_up() {
 fn a_reassignment_does_not_remove_the_last_intact_replica() {
     for on in [&[1, 2][..], &[1, 2, 3]] {
         let cluster =
-            with_partition(15, 3, on, |options| options.healing.scan_bytes_per_second = 0);
+            with_partition(15, 3, on, |options| options.replica_recovery.scan_bytes_per_second = 0);
         corrupt_replicas(&cluster, &[2]);
         cluster.client(|client| async move {
             client.acquainted(3).await;
@@ -413,8 +413,9 @@ fn a_reassignment_does_not_remove_the_last_intact_replica() {
 /// The successor of the replica on node 3 is not wanted, so it never gets a vote.
 #[test]
 fn a_reassignment_to_a_corrupt_replica_finishes_although_a_leaving_one_is_corrupt_too() {
-    let cluster =
-        with_partition(18, 3, &[1, 2, 3], |options| options.healing.scan_bytes_per_second = 0);
+    let cluster = with_partition(18, 3, &[1, 2, 3], |options| {
+        options.replica_recovery.scan_bytes_per_second = 0
+    });
     corrupt_replicas(&cluster, &[2, 3]);
     cluster.client(|client| async move {
         client.acquainted(3).await;
