@@ -641,7 +641,7 @@ impl Driver {
     fn look_for_members(&mut self, machine: &Formation) {
         let Some(broker) = &self.broker else { return };
         let image = broker.image();
-        self.replaced.forget_leaving(&image);
+        self.replaced.forget_decommissioning(&image);
         self.until_look = self.until_look.saturating_sub(1);
         if self.until_look > 0 {
             return;

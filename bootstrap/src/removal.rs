@@ -32,8 +32,8 @@ pub(crate) async fn watch(broker: Broker, request: Message, identity: Identity) 
         let image = broker.controller().image();
         let leader = leader.and_then(|it| broker.nodes().node_of(&image, META_GROUP, it));
         // It has lost its vote before it is removed, and is not told of anything after that.
-        let is_leaving = image.is_leaving(broker.node_id());
-        if !is_leaving && leader.is_some_and(|leader| broker.nodes().is_alive(leader)) {
+        let is_decommissioning = image.is_decommissioning(broker.node_id());
+        if !is_decommissioning && leader.is_some_and(|leader| broker.nodes().is_alive(leader)) {
             led_at = shard.now();
         }
         if shard.now().saturating_since(led_at) < TIMEOUT {

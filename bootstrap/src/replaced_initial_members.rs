@@ -18,8 +18,8 @@ pub(crate) struct ReplacedInitialMembers(BTreeMap<NodeId, String>);
 
 impl ReplacedInitialMembers {
     /// To be called often, because the decommission of an empty node is short.
-    pub(crate) fn forget_leaving(&mut self, image: &Image) {
-        self.0.retain(|node, _| !image.is_leaving(*node));
+    pub(crate) fn forget_decommissioning(&mut self, image: &Image) {
+        self.0.retain(|node, _| !image.is_decommissioning(*node));
     }
 
     /// Returns the nodes to contact, with their addresses. `peers` are the current members.
@@ -29,7 +29,7 @@ impl ReplacedInitialMembers {
         image: &Image,
         peers: &[Peer],
     ) -> Vec<(NodeId, String)> {
-        let stays = |node| image.member(node).is_some() && !image.is_leaving(node);
+        let stays = |node| image.member(node).is_some() && !image.is_decommissioning(node);
         for peer in peers.iter().filter(|it| cluster.uuid_of(it.node).is_some() && stays(it.node)) {
             self.0.insert(peer.node, peer.address.clone());
         }

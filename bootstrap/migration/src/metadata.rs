@@ -141,7 +141,7 @@ fn snapshot(old: &[u8], member: Member) -> Result<Vec<u8>, Malformed> {
     // The image's version, the cluster id, the feature level, and four counters.
     copy.fields.bytes(8 + 16 + 2 + 4 * 8)?;
     let body = copy.insertion();
-    // The first term, the largest leader epoch, one member, and no leaving nodes.
+    // The first term, the largest leader epoch, one member, and no decommissioning nodes.
     body.put_u64_le(FIRST_TERM.0);
     body.put_u64_le(0);
     body.put_u32_le(1);

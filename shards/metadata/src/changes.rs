@@ -51,7 +51,8 @@ impl Image {
         self.broker_configs_version == other.broker_configs_version
             && self.format_level == other.format_level
             && (&self.members, &self.brokers) == (&other.members, &other.brokers)
-            && (&self.leaving, &self.replica_recovery) == (&other.leaving, &other.replica_recovery)
+            && (&self.decommissioning, &self.replica_recovery)
+                == (&other.decommissioning, &other.replica_recovery)
             && self.stops == other.stops
     }
 }

@@ -18,7 +18,7 @@
 //! 11 AdmitNode        node i32, node_uuid [16]
 //! 12 MoveReplicas     list<{group u64, list<node i32>}>; no node ends a move and takes it back
 //! 13 FinishMove       group u64, began u64
-//! 14 Drain            node i32, step u8: 1 begin | 2 cancel | 3 finish
+//! 14 Decommission     node i32, step u8: 1 begin | 2 cancel | 3 finish
 //! 15 KeepOnly         node i32, term u64, list<group u64>
 //! 16 ChangeAccess     list<change>, see `access/codec.rs`
 //! 17 SetFormatLevel   level u16                                                         from format level 1 on
@@ -102,7 +102,7 @@ pub enum Command {
     /// image asked for. The other replicas cease to exist. It changes nothing if another move has begun since.
     FinishMove { group: GroupId, began: u64 },
     /// A node leaves the cluster in order: first it gets no more replicas, and those that it has are moved.
-    Drain { node: NodeId, step: DrainStep },
+    Decommission { node: NodeId, step: DecommissionStep },
     /// All other nodes are lost for good, and so is what they had. Partitions of which this node has nothing
     /// begin anew. Only a forced formation writes this. No client has seen a leader epoch above `term`.
     KeepOnly { node: NodeId, term: Term, empty: Vec<GroupId> },
@@ -142,10 +142,10 @@ pub enum Command {
     Provisional { marks: Vec<(TopicId, Provisional)>, creation: Box<Command> },
 }
 
-/// See [`Command::Drain`].
+/// See [`Command::Decommission`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DrainStep {
-    /// From now on the node is leaving.
+pub enum DecommissionStep {
+    /// From now on the node is being decommissioned.
     Begin = 1,
     /// It stays. Moves that would take a replica from it are taken back.
     Cancel = 2,
@@ -261,7 +261,7 @@ impl Command {
             Command::AdmitNode { .. } => 11,
             Command::MoveReplicas { .. } => 12,
             Command::FinishMove { .. } => 13,
-            Command::Drain { .. } => 14,
+            Command::Decommission { .. } => 14,
             Command::KeepOnly { .. } => 15,
             Command::ChangeAccess { .. } => 16,
             Command::SetFormatLevel { .. } => 17,
@@ -317,7 +317,7 @@ impl Command {
                 w.u64(group.0);
                 w.u64(*began);
             }
-            Command::Drain { node, step } => {
+            Command::Decommission { node, step } => {
                 w.i32(node.0);
                 w.u8(*step as u8);
             }
@@ -379,7 +379,9 @@ impl Command {
             },
             12 => Command::MoveReplicas { partitions: r.list(read_move)? },
             13 => Command::FinishMove { group: GroupId(r.u64()?), began: r.u64()? },
-            14 => Command::Drain { node: NodeId(r.i32()?), step: read_drain_step(r)? },
+            14 => {
+                Command::Decommission { node: NodeId(r.i32()?), step: read_decommission_step(r)? }
+            }
             15 => Command::KeepOnly {
                 node: NodeId(r.i32()?),
                 term: Term(r.u64()?),
@@ -435,11 +437,11 @@ fn read_on_shards(r: &mut Fields<'_>) -> Result<Command, DecodeError> {
     Ok(Command::OnShards { choice, command })
 }
 
-fn read_drain_step(r: &mut Fields<'_>) -> Result<DrainStep, DecodeError> {
+fn read_decommission_step(r: &mut Fields<'_>) -> Result<DecommissionStep, DecodeError> {
     Ok(match r.u8()? {
-        1 => DrainStep::Begin,
-        2 => DrainStep::Cancel,
-        3 => DrainStep::Finish,
+        1 => DecommissionStep::Begin,
+        2 => DecommissionStep::Cancel,
+        3 => DecommissionStep::Finish,
         other => return Err(DecodeError::Kind { what: "step of a removal", found: other }),
     })
 }

@@ -42,10 +42,10 @@ pub enum MetaError {
     BrokerInUse { node: NodeId, topic: String },
     /// The node is about to leave the cluster, so it gets no more replicas.
     #[error("broker {0} is leaving the cluster: choose another one, or cancel its removal")]
-    Leaving(NodeId),
+    Decommissioning(NodeId),
     /// The removal of a node can only be cancelled while it is under way.
     #[error("broker {0} is not being removed")]
-    NotLeaving(NodeId),
+    NotDecommissioning(NodeId),
     /// A cluster has at least one broker.
     #[error("broker {0} is the last one that stays: stop it instead, or add another one first")]
     LastBroker(NodeId),

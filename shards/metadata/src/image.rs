@@ -51,7 +51,7 @@ pub struct Image {
     /// Who belongs to the cluster.
     pub(super) members: Arc<BTreeMap<NodeId, Member>>,
     /// Those of them that are being removed.
-    pub(super) leaving: Arc<BTreeSet<NodeId>>,
+    pub(super) decommissioning: Arc<BTreeSet<NodeId>>,
     pub(super) replica_recovery: Arc<ReplicaRecovery>,
     pub(super) restore: Option<Arc<Restore>>,
     pub(super) links: Arc<Links>,
@@ -173,7 +173,7 @@ impl Image {
             feature_level: 0,
             format_level: 0,
             members: Arc::default(),
-            leaving: Arc::default(),
+            decommissioning: Arc::default(),
             replica_recovery: Arc::default(),
             restore: None,
             links: Arc::default(),
@@ -232,17 +232,18 @@ impl Image {
     }
 
     /// The nodes that are being removed, by id: their replicas move to others.
-    pub fn leaving(&self) -> impl ExactSizeIterator<Item = NodeId> + '_ {
-        self.leaving.iter().copied()
+    pub fn decommissioning(&self) -> impl ExactSizeIterator<Item = NodeId> + '_ {
+        self.decommissioning.iter().copied()
     }
 
-    pub fn is_leaving(&self, node: NodeId) -> bool {
-        self.leaving.contains(&node)
+    pub fn is_decommissioning(&self, node: NodeId) -> bool {
+        self.decommissioning.contains(&node)
     }
 
     /// The brokers that can get replicas, by id.
     pub fn staying(&self) -> impl Iterator<Item = &Arc<Broker>> {
-        self.brokers().filter(|broker| !self.is_leaving(broker.id) && !self.stands_by(broker.id))
+        self.brokers()
+            .filter(|broker| !self.is_decommissioning(broker.id) && !self.stands_by(broker.id))
     }
 
     /// Registered brokers by id.

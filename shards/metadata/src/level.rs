@@ -135,7 +135,7 @@ impl Command {
             | Command::AdmitNode { .. }
             | Command::MoveReplicas { .. }
             | Command::FinishMove { .. }
-            | Command::Drain { .. }
+            | Command::Decommission { .. }
             | Command::KeepOnly { .. }
             | Command::ChangeAccess { .. } => 0,
         }

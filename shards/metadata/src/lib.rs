@@ -14,10 +14,10 @@ pub mod balancing;
 mod changes;
 mod codec;
 mod command;
+mod decommissioning;
 mod error;
 mod ids;
 mod image;
-mod leaving;
 mod level;
 mod links;
 pub mod policy;
@@ -37,7 +37,7 @@ pub use backup_mark::BackupMark;
 pub use changes::TopicChange;
 pub use codec::DecodeError;
 pub use command::{
-    AlteredResource, Assignment, Command, ConfigChange, ConfigResource, DrainStep, Endpoint,
+    AlteredResource, Assignment, Command, ConfigChange, ConfigResource, DecommissionStep, Endpoint,
     MorePartitions, NewTopic, Outcome, COMMAND_VERSION,
 };
 pub use error::{MetaError, SubmitError};

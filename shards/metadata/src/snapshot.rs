@@ -7,7 +7,7 @@
 //!   next group u64, next replica u64, next producer id i64, broker configurations' version u64
 //!   first term u64, largest leader epoch u64
 //!   list<member{node i32, uuid [16], replica u64}>                                               by node
-//!   list<leaving node i32>                                                  from version 2 on,   by node
+//!   list<decommissioning node i32>                                          from version 2 on,   by node
 //!   list<broker{node i32, uuid [16], list<endpoint>, rack option<str>, registered_ms i64}>       by node
 //!   list<topic{id [16], name str, created_ms i64, configs version u64, list<config{str, str}>,
 //!        list<partition>}>                                                                       by name
@@ -60,8 +60,8 @@ use super::topics::Topics;
 
 /// The newest version that this build writes. It reads this one and all before.
 pub(crate) const SNAPSHOT_VERSION: u32 = 14;
-/// The first version that says which nodes are leaving.
-const HAS_LEAVING: u32 = 2;
+/// The first version that says which nodes are being decommissioned.
+const HAS_DECOMMISSIONING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
 /// before, which older releases read.
 const HAS_ACCESS: u32 = 3;
@@ -106,7 +106,7 @@ impl State {
             _ if !self.image.links.by_name.is_empty() => HAS_LINKS,
             _ if self.backup_mark.is_some() => HAS_MARK,
             _ if self.image.restore.is_some() => HAS_RESTORE,
-            0 if access.is_empty() => HAS_LEAVING,
+            0 if access.is_empty() => HAS_DECOMMISSIONING,
             0 => HAS_ACCESS,
             1 => HAS_LEVEL,
             _ => HAS_REPLICA_RECOVERY,
@@ -198,7 +198,7 @@ impl State {
         w.u64(self.first_term.0);
         w.u64(image.epochs_max.0);
         w.list(image.members(), write_member);
-        w.list(image.leaving(), |w, node| w.i32(node.0));
+        w.list(image.decommissioning(), |w, node| w.i32(node.0));
         w.list(image.brokers(), |w, broker| {
             w.i32(broker.id.0);
             w.uuid(broker.uuid);
@@ -263,8 +263,8 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     }
     image.members = Arc::new(members.into_iter().map(|member| (member.node, member)).collect());
 
-    if version >= HAS_LEAVING {
-        image.leaving = Arc::new(r.list(|r| r.i32().map(NodeId))?.into_iter().collect());
+    if version >= HAS_DECOMMISSIONING {
+        image.decommissioning = Arc::new(r.list(|r| r.i32().map(NodeId))?.into_iter().collect());
     }
 
     let brokers = r.list(read_broker)?;

@@ -136,7 +136,7 @@ impl State {
                 Ok(each(partitions, |(group, to)| self.move_replicas(group, to)))
             }
             Command::FinishMove { group, began } => self.finish_move(group, began),
-            Command::Drain { node, step } => self.drain(node, step),
+            Command::Decommission { node, step } => self.decommission(node, step),
             Command::KeepOnly { node, term, empty } => self.keep_only(node, term, &empty),
             Command::ChangeAccess { changes } => Ok(self.change_access(changes, now_ms)),
             Command::SetFormatLevel { level } => Ok(self.set_format_level(level)),
@@ -276,7 +276,7 @@ impl State {
         let image = self.change();
         Arc::make_mut(&mut image.brokers).remove(&node);
         Arc::make_mut(&mut image.members).remove(&node);
-        Arc::make_mut(&mut image.leaving).remove(&node);
+        Arc::make_mut(&mut image.decommissioning).remove(&node);
         Arc::make_mut(&mut image.replica_recovery).standing_by.remove(&node);
         Arc::make_mut(&mut image.stops).forget(node);
         Arc::make_mut(&mut image.balancing).cordoned.remove(&node);

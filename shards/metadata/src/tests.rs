@@ -313,10 +313,10 @@ fn a_node_stays_while_its_partitions_move() {
 
 /// Node 1 gives its replica to node 3, is stopped in that, and leaves in the end.
 #[test]
-fn a_node_that_leaves_gets_no_replicas_and_goes_without_any() {
+fn a_decommissioning_node_gets_no_replicas_and_goes_without_any() {
     let mut state = with_broker();
     one(&mut state, register(2)).unwrap();
-    let drain = |node, step| Command::Drain { node: NodeId(node), step };
+    let decommission = |node, step| Command::Decommission { node: NodeId(node), step };
     let nodes = |ids: &[i32]| -> Assignment { ids.iter().copied().map(NodeId).collect() };
     let Command::CreateTopics { mut topics } = create(5, "a", 1) else { unreachable!() };
     topics[0].partitions = vec![nodes(&[1, 2])];
@@ -328,35 +328,38 @@ fn a_node_that_leaves_gets_no_replicas_and_goes_without_any() {
     let advice =
         MetaError::TooFewBrokers { node: NodeId(1), topic, replicas: 2, left: 1 }.to_string();
     assert!(advice.contains("offsets_topic_replication_factor") && !advice.contains("delete"));
-    assert_eq!(one(&mut state, drain(1, DrainStep::Begin)), Err(too_few));
+    assert_eq!(one(&mut state, decommission(1, DecommissionStep::Begin)), Err(too_few));
     assert_eq!(
-        one(&mut state, drain(3, DrainStep::Begin)),
+        one(&mut state, decommission(3, DecommissionStep::Begin)),
         Err(MetaError::UnknownBroker(NodeId(3)))
     );
-    assert_eq!(one(&mut state, drain(1, DrainStep::Cancel)), Err(MetaError::NotLeaving(NodeId(1))));
-    one(&mut state, drain(1, DrainStep::Finish)).unwrap();
+    assert_eq!(
+        one(&mut state, decommission(1, DecommissionStep::Cancel)),
+        Err(MetaError::NotDecommissioning(NodeId(1)))
+    );
+    one(&mut state, decommission(1, DecommissionStep::Finish)).unwrap();
     assert_eq!(state, before);
 
     one(&mut state, register(3)).unwrap();
-    one(&mut state, drain(1, DrainStep::Begin)).unwrap();
-    assert_eq!(one(&mut state, create(6, "b", 1)), Err(MetaError::Leaving(NodeId(1))));
+    one(&mut state, decommission(1, DecommissionStep::Begin)).unwrap();
+    assert_eq!(one(&mut state, create(6, "b", 1)), Err(MetaError::Decommissioning(NodeId(1))));
     assert_eq!(State::restore(&state.snapshot()), Ok(state.clone()));
     let partition = |state: &State| state.image().topic("a").unwrap().partitions[0].clone();
     let group = partition(&state).group;
     let go = Command::MoveReplicas { partitions: vec![(group, nodes(&[3, 2]))] };
     one(&mut state, go.clone()).unwrap();
-    one(&mut state, drain(1, DrainStep::Finish)).unwrap();
+    one(&mut state, decommission(1, DecommissionStep::Finish)).unwrap();
     assert!(state.image().broker(NodeId(1)).is_some(), "it still has a replica");
-    one(&mut state, drain(1, DrainStep::Cancel)).unwrap();
+    one(&mut state, decommission(1, DecommissionStep::Cancel)).unwrap();
     let stays: Assignment = partition(&state).wanted().iter().map(|it| it.node).collect();
     assert_eq!(stays, nodes(&[1, 2]));
 
-    one(&mut state, drain(1, DrainStep::Begin)).unwrap();
+    one(&mut state, decommission(1, DecommissionStep::Begin)).unwrap();
     one(&mut state, go).unwrap();
     let began = partition(&state).moving.unwrap().began;
     one(&mut state, Command::FinishMove { group, began }).unwrap();
-    one(&mut state, drain(1, DrainStep::Finish)).unwrap();
-    assert_eq!((state.image().broker(NodeId(1)), state.image().leaving().len()), (None, 0));
+    one(&mut state, decommission(1, DecommissionStep::Finish)).unwrap();
+    assert_eq!((state.image().broker(NodeId(1)), state.image().decommissioning().len()), (None, 0));
 }
 
 #[test]
@@ -604,8 +607,9 @@ fn commands() -> impl Strategy<Value = Command> {
         (1..5u64, 0..9u64)
             .prop_map(|(group, began)| Command::FinishMove { group: GroupId(group), began }),
         (nodes(), 0..3usize).prop_map(|(node, step)| {
-            let step = [DrainStep::Begin, DrainStep::Cancel, DrainStep::Finish][step];
-            Command::Drain { node, step }
+            let step =
+                [DecommissionStep::Begin, DecommissionStep::Cancel, DecommissionStep::Finish][step];
+            Command::Decommission { node, step }
         }),
         (nodes(), 0..40u64, prop::collection::vec(1..5u64, 0..3)).prop_map(
             |(node, term, empty)| {

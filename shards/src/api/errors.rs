@@ -79,7 +79,7 @@ impl From<MetaError> for Refusal {
                 ErrorCode::InvalidUpdateVersion
             }
             E::NeedsLevel { .. } => ErrorCode::UnsupportedVersion,
-            E::Leaving(_) => ErrorCode::InvalidReplicaAssignment,
+            E::Decommissioning(_) => ErrorCode::InvalidReplicaAssignment,
             E::BrokerInUse { .. }
             | E::ReplicasChanged
             | E::RestoreIsRunning
@@ -88,7 +88,7 @@ impl From<MetaError> for Refusal {
             | E::AlreadyFormed
             | E::NotFormed
             | E::NoMember(_)
-            | E::NotLeaving(_)
+            | E::NotDecommissioning(_)
             | E::LastBroker(_)
             | E::TooFewBrokers { .. } => ErrorCode::InvalidRequest,
             E::UnknownGroup(_) | E::TopicIdInUse(_) | E::ProducerIdsExhausted => {

@@ -7,7 +7,7 @@ use replication::RoundTrip;
 use serde_json::{json, Value};
 
 use super::documents::{
-    ClusterStatus, Leaving, Member, NodeStatus, PartitionCounts, Rack, Verbatim,
+    ClusterStatus, DecommissionProgress, Member, NodeStatus, PartitionCounts, Rack, Verbatim,
 };
 use crate::api::Admin;
 use crate::cluster::balancer;
@@ -136,7 +136,9 @@ pub(crate) async fn status(broker: &Broker, reached: Option<&str>) -> Value {
             maintenance: Some(image.stops().maintenance.contains(&node.id)),
             allowed_to_stop: Some(image.stops().grants.contains_key(&node.id)),
             cordoned: Some(image.balancing().cordoned.contains(&node.id)),
-            leaving: image.is_leaving(node.id).then(|| Leaving::of(broker, node.id).into()),
+            leaving: image
+                .is_decommissioning(node.id)
+                .then(|| DecommissionProgress::of(broker, node.id).into()),
         }),
     });
     let nodes: Vec<NodeStatus> = nodes.chain(not_joined(broker, &image)).collect();

@@ -72,11 +72,11 @@ documents! {
         maintenance: Option<bool>,
         allowed_to_stop: Option<bool>,
         cordoned: Option<bool>,
-        leaving: Option<Verbatim<Leaving>>,
+        leaving: Option<Verbatim<DecommissionProgress>>,
     }
 
     /// The partitions that still have a replica on a node, and what must change before it can leave.
-    struct Leaving {
+    struct DecommissionProgress {
         partitions: usize,
         blocked_by: Vec<String>,
     }
@@ -138,7 +138,7 @@ documents! {
     }
 
     /// `POST /cluster/remove` with another action.
-    struct Drain {
+    struct Decommission {
         node: i32,
         leaving: bool,
     }

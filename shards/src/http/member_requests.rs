@@ -9,12 +9,12 @@
 //! The response comes at once, before the first replica has moved. `GET /cluster/status` shows how far it is. A
 //! request that cannot work is refused with what to change.
 
-use metadata::{Command, DrainStep, MetaError, NodeId, SubmitError};
+use metadata::{Command, DecommissionStep, MetaError, NodeId, SubmitError};
 use net::audit::Origin;
 use net::{HttpRequest, HttpResponse};
 use serde_json::json;
 
-use super::documents::{Drain, Replacement};
+use super::documents::{Decommission, Replacement};
 use super::json;
 use super::parameters;
 use crate::cluster::replica_recovery::replacement::{self, ReplaceError};
@@ -33,21 +33,21 @@ pub(crate) async fn remove(broker: &Broker, request: &HttpRequest) -> HttpRespon
         Err(mistake) => return HttpResponse::text(400, format!("{mistake}\n")),
     };
     let step = match action {
-        Action::Drain => DrainStep::Begin,
-        Action::Cancel => DrainStep::Cancel,
+        Action::Drain => DecommissionStep::Begin,
+        Action::Cancel => DecommissionStep::Cancel,
         Action::Replace { accepts_loss } => return replace(broker, node, accepts_loss).await,
     };
-    match broker.submit_for(Origin::Request, Command::Drain { node, step }).await {
-        Ok(_) => json(200, &json!(Drain { node: node.0, leaving: action == Action::Drain })),
+    match broker.submit_for(Origin::Request, Command::Decommission { node, step }).await {
+        Ok(_) => json(200, &json!(Decommission { node: node.0, leaving: action == Action::Drain })),
         Err(SubmitError::Refused(error)) => HttpResponse::text(409, refusal(broker, &error) + "\n"),
         Err(error) => HttpResponse::text(503, format!("{error}\n")),
     }
 }
 
-/// Keeping a node that is leaving costs no replica, so that remedy comes first.
+/// Keeping a node that is being decommissioned costs no replica, so that remedy comes first.
 fn refusal(broker: &Broker, error: &MetaError) -> String {
     let image = broker.image();
-    let other = image.leaving().find(|node| broker.nodes().is_alive(*node));
+    let other = image.decommissioning().find(|node| broker.nodes().is_alive(*node));
     match (error, other) {
         (MetaError::TooFewBrokers { .. }, Some(other)) => format!(
             "node {other} is leaving too: keep it with `chronik-server cluster remove {other} \

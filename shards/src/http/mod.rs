@@ -10,6 +10,7 @@
 //! `gate.rs` decides who may use a route.
 
 mod cluster_status;
+mod decommissioning;
 mod diagnosis;
 pub mod documents;
 mod exporter;
@@ -17,7 +18,6 @@ pub(crate) mod gate;
 mod hardware_test;
 mod health;
 mod leader_requests;
-mod leaving;
 pub(crate) mod login_rate;
 mod member_requests;
 mod moves;

@@ -167,8 +167,8 @@ async fn cancel(broker: &Broker) -> Result<HttpResponse, SubmitError> {
     let image = broker.image();
     let partitions =
         image.topics().flat_map(|topic| &topic.partitions).filter(|it| pace::changes_nodes(it));
-    let free =
-        partitions.filter(|it| !it.replicas.iter().any(|replica| image.is_leaving(replica.node)));
+    let free = partitions
+        .filter(|it| !it.replicas.iter().any(|replica| image.is_decommissioning(replica.node)));
     let moves: Moves = free.map(|partition| (partition.group, Vec::new())).collect();
     Ok(json(200, &json!(Cancellation { cancelled: submit(broker, &moves).await? })))
 }

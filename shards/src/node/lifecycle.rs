@@ -21,7 +21,7 @@ use crate::api::share::create_dead_letter_topic;
 use crate::api::topics::listings::Listings;
 use crate::cluster::balancer::Balancer;
 use crate::cluster::membership::{
-    dead_nodes, draining, growth, members, overflow, pace, racks, reassignments, standing_by,
+    dead_nodes, decommissioning, growth, members, overflow, pace, racks, reassignments, standing_by,
 };
 use crate::cluster::replica_recovery::{failed_reads, rereplication};
 use crate::cluster::stops;
@@ -214,7 +214,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(announcements::follow(shard.clone(), broker.cluster().clone())).detach();
     shard.spawn(members::follow(broker.clone())).detach();
     shard.spawn(growth::follow(broker.clone())).detach();
-    shard.spawn(draining::follow(broker.clone())).detach();
+    shard.spawn(decommissioning::follow(broker.clone())).detach();
     shard.spawn(dead_nodes::follow(broker.clone())).detach();
     shard.spawn(overflow::follow(broker.clone())).detach();
     shard.spawn(addresses::follow(broker.clone())).detach();

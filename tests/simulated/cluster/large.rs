@@ -96,7 +96,7 @@ fn five_voters_survive_any_rack_and_silent_ones_are_replaced() {
 }
 
 #[test]
-fn a_voter_leaves_while_two_others_are_dead() {
+fn a_voter_is_decommissioned_while_two_others_are_dead() {
     let cluster = started(1, 7, |node, nodes| {
         let options = in_racks(node, nodes);
         Options { settings: options.settings.with("broker.rack", "one").unwrap(), ..options }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use rt::Shard;
 use serde_json::json;
-use shards::http::documents::{ClusterStatus, Leaving, Replacement};
+use shards::http::documents::{ClusterStatus, DecommissionProgress, Replacement};
 
 use super::progress::{self as moves, Moves};
 use crate::cli::client::connect::{bootstrap, on_shard};
@@ -84,7 +84,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             "cancel" => Outcome::Stays,
             "replace" => Outcome::Replaced,
             _ if waits => follow(&shard, &witnesses, node, format).await,
-            _ => Outcome::Leaving,
+            _ => Outcome::Decommissioning,
         };
         outcome.show(format, node, &response.losses)
     })
@@ -94,11 +94,11 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
 enum Outcome {
     Stays,
     Replaced,
-    Leaving,
+    Decommissioning,
     Left,
     /// Somebody else has cancelled the removal.
     Cancelled,
-    /// It is leaving, and no broker shows how far it is.
+    /// It is being decommissioned, and no broker shows how far it is.
     Unseen(Failure),
 }
 
@@ -110,11 +110,11 @@ impl Outcome {
             Outcome::Replaced => format!(
                 "node {node} is removed: start a node with this id and an empty data directory in its place\n"
             ),
-            Outcome::Leaving => format!("node {node} is leaving: `cluster status` shows how far it is\n"),
+            Outcome::Decommissioning => format!("node {node} is leaving: `cluster status` shows how far it is\n"),
             Outcome::Left => format!("node {node} has left the cluster: its process ends\n"),
             Outcome::Cancelled | Outcome::Unseen(_) => String::new(),
         };
-        let leaving = matches!(self, Outcome::Leaving | Outcome::Unseen(_));
+        let leaving = matches!(self, Outcome::Decommissioning | Outcome::Unseen(_));
         let removed = matches!(self, Outcome::Replaced | Outcome::Left);
         let json =
             json!({ "node": node, "leaving": leaving, "removed": removed, "losses": losses });
@@ -163,11 +163,11 @@ async fn follow(shard: &Shard, witnesses: &[String], node: u32, format: Format) 
             Err(failure) => return Outcome::Unseen(failure),
             Ok(Progress::Left) => return Outcome::Left,
             Ok(Progress::Stays) => return Outcome::Cancelled,
-            Ok(Progress::Leaving(text)) if text != shown => {
+            Ok(Progress::Decommissioning(text)) if text != shown => {
                 format.preview(&text);
                 shown = text;
             }
-            Ok(Progress::Leaving(_)) => {}
+            Ok(Progress::Decommissioning(_)) => {}
         }
         let asked = moves::ask(shard, witnesses, &format!("?node={node}")).await;
         match asked.filter(|moves| moves.partitions != 0) {
@@ -180,7 +180,7 @@ async fn follow(shard: &Shard, witnesses: &[String], node: u32, format: Format) 
 
 #[derive(Debug, PartialEq, Eq)]
 enum Progress {
-    Leaving(String),
+    Decommissioning(String),
     Stays,
     Left,
 }
@@ -192,12 +192,14 @@ fn progress(status: ClusterStatus, node: u32) -> Option<Progress> {
     Some(match found.map(|it| it.member?.leaving) {
         None => Progress::Left,
         Some(None) => Progress::Stays,
-        Some(Some(leaving)) => Progress::Leaving(describe(&leaving)),
+        Some(Some(leaving)) => Progress::Decommissioning(describe(&leaving)),
     })
 }
 
-/// What is left of a node that is leaving, and what blocks it.
-pub(crate) fn describe(Leaving { partitions, blocked_by, .. }: &Leaving) -> String {
+/// What is left of a node that is being decommissioned, and what blocks it.
+pub(crate) fn describe(
+    DecommissionProgress { partitions, blocked_by, .. }: &DecommissionProgress,
+) -> String {
     let reasons: String = blocked_by.iter().map(|it| format!("  blocked: {it}\n")).collect();
     format!("{partitions} partitions still have a replica on it\n{reasons}")
 }
@@ -216,7 +218,7 @@ mod tests {
         };
         assert_eq!(progress(1), Some(Progress::Stays));
         let text = "7 partitions still have a replica on it\n  blocked: why\n";
-        assert_eq!(progress(2), Some(Progress::Leaving(text.to_owned())));
+        assert_eq!(progress(2), Some(Progress::Decommissioning(text.to_owned())));
         assert_eq!(progress(3), Some(Progress::Left));
         let waiting = r#"{"status": "waiting", "node_id": 1, "problems": ["no majority"]}"#;
         assert_eq!(super::progress(serde_json::from_str(waiting).unwrap(), 3), None);

@@ -84,7 +84,7 @@ fn node(broker: &Broker, survey: &Survey, node: &metadata::Broker, host: Option<
     let state = match row.is_alive {
         _ if survey.image.stands_by(node.id) && row.replicas == 0 => "standby",
         false => "down",
-        true if survey.image.is_leaving(node.id) => "leaving",
+        true if survey.image.is_decommissioning(node.id) => "leaving",
         true if !row.behind.is_empty() => "lagging",
         true => "up",
     };

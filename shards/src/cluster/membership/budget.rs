@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 
-use super::draining::partitions_on;
+use super::decommissioning::partitions_on;
 use crate::cluster::placement::Budget;
 use crate::shard::disks::headroom::{self, Headroom};
 use crate::shard::replicas::survey::Survey;

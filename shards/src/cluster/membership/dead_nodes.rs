@@ -12,7 +12,7 @@ use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use net::text::counted;
 
 use super::budget;
-use super::draining::partitions_on;
+use super::decommissioning::partitions_on;
 use crate::cluster::placement::{Budget, Racks, Spread};
 use crate::config::dead_nodes::delay;
 use crate::shard::controller::submission;
@@ -230,7 +230,8 @@ impl<'a> View<'a> {
         let may_change = partition.moving.as_ref().is_none_or(|moving| {
             let is_target = moving.to.contains(&node) && new.iter().any(|it| it.node == node);
             is_target
-                && (copies < moving.to.len() || old.iter().any(|it| self.image.is_leaving(it.node)))
+                && (copies < moving.to.len()
+                    || old.iter().any(|it| self.image.is_decommissioning(it.node)))
         });
         may_change && 2 * copies > old.len() && self.image.ruler(partition.group).is_none()
     }
@@ -316,7 +317,10 @@ mod tests {
         let mut state = state("---", &[&[1]]);
         let group = state.image().topic("t").unwrap().partitions[0].group;
         state
-            .apply(Command::Drain { node: NodeId(1), step: metadata::DrainStep::Begin }, 0)
+            .apply(
+                Command::Decommission { node: NodeId(1), step: metadata::DecommissionStep::Begin },
+                0,
+            )
             .unwrap();
         state.apply(Command::MoveReplicas { partitions: vec![(group, nodes(&[2]))] }, 0).unwrap();
         let (image, down, able) = (state.image(), nodes(&[2]), nodes(&[3]));

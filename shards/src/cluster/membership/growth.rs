@@ -142,7 +142,7 @@ fn due(
     (working, able): (&[NodeId], &[NodeId]),
     mut budget: Budget,
 ) -> Vec<(GroupId, Assignment)> {
-    if image.leaving().len() > 0 {
+    if image.decommissioning().len() > 0 {
         // Its replicas move first.
         return Vec::new();
     }

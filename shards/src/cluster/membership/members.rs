@@ -18,7 +18,7 @@ use raft::eraftpb::ConfState;
 use replication::{NodeUuid, Peer};
 use wal::{Index, ReplicaId};
 
-use super::draining;
+use super::decommissioning;
 use super::voters::{self, Candidate, Standing, VOTERS_MAX};
 use crate::cluster::placement::Racks;
 use crate::cluster::replica_recovery::replacement::SILENCE;
@@ -142,7 +142,7 @@ fn member_step(
     if !image.is_formed() {
         return Some(Vec::new());
     }
-    let staying = |member: &&Member| !draining::is_done(image, member.node);
+    let staying = |member: &&Member| !decommissioning::is_done(image, member.node);
     let members: Vec<ReplicaId> =
         image.members().filter(staying).map(|member| member.replica).collect();
     let is_member = |replica: &u64| members.contains(&ReplicaId(*replica));
@@ -183,7 +183,11 @@ fn candidates(
         };
         Some(Candidate { node, replica, standing })
     };
-    image.members().filter(|it| !draining::is_done(image, it.node)).filter_map(candidate).collect()
+    image
+        .members()
+        .filter(|it| !decommissioning::is_done(image, it.node))
+        .filter_map(candidate)
+        .collect()
 }
 
 /// The next change of the voters towards `wanted`, made all at once; empty if there is none, or if it must wait.

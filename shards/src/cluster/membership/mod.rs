@@ -2,7 +2,7 @@
 
 pub(crate) mod budget;
 pub(crate) mod dead_nodes;
-pub(crate) mod draining;
+pub(crate) mod decommissioning;
 pub(crate) mod growth;
 pub(crate) mod members;
 pub(crate) mod overflow;

@@ -57,7 +57,7 @@ impl Placer<'_> {
         let are_alive = brokers.iter().map(|broker| is_alive(*broker)).collect();
         let tight = brokers.iter().copied().filter(|broker| is_avoided(*broker));
         let spread = Spread::of(image, Budget::avoiding(tight));
-        let stays = |node| !image.is_leaving(node) && !image.stands_by(node);
+        let stays = |node| !image.is_decommissioning(node) && !image.stands_by(node);
         let is_cluster = image.brokers().any(|broker| broker.raft_endpoint().is_some());
         let members = is_cluster.then(|| image.members().filter(|it| stays(it.node)).count());
         Placer {

@@ -11,7 +11,7 @@ use net::audit::Origin;
 use thiserror::Error;
 
 use super::unclean_recovery::{self, Stalled};
-use crate::cluster::membership::draining::partitions_on;
+use crate::cluster::membership::decommissioning::partitions_on;
 use crate::shard::replicas::proof;
 use crate::shard::replicas::source;
 use crate::shard::Broker;
@@ -52,7 +52,7 @@ pub enum ReplaceError {
     #[error(
         "node {0} is being removed, and a new node can join with its id once that is complete"
     )]
-    Leaving(NodeId),
+    Decommissioning(NodeId),
     #[error(
         "node {0} has already been replaced, and its replacement is still starting; if that has failed too, repeat the \
          command in {seconds} s",
@@ -99,9 +99,9 @@ pub async fn allow(broker: &Broker, node: NodeId) -> Result<(), ReplaceError> {
     if silent < SILENCE {
         return Err(ReplaceError::TooSoon { node, silent });
     }
-    if broker.image().is_leaving(node) {
+    if broker.image().is_decommissioning(node) {
         unblock_decommission(broker, node).await?;
-        return Err(ReplaceError::Leaving(node));
+        return Err(ReplaceError::Decommissioning(node));
     }
     give_up(broker, Origin::Join, node, false, Duration::ZERO).await.map(drop)
 }

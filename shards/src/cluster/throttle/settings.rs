@@ -25,7 +25,7 @@ pub(super) fn of_balancer(broker: &Broker, image: &Image) -> Option<Limit> {
         let in_sync = broker.cluster().in_sync(image, planned.group);
         // Nothing is known to be lost while the leader changes.
         let is_whole = |node| in_sync.is_empty() || in_sync.contains(node);
-        planned.from.iter().all(|node| is_whole(node) && !image.is_leaving(*node))
+        planned.from.iter().all(|node| is_whole(node) && !image.is_decommissioning(*node))
     };
     let copies = image.balancing().running(image).filter(|planned| planned.target().is_some());
     let limit = of_moves(BALANCER_KEY, 0, copies.filter(can_wait).map(|it| it.group).collect())?;

@@ -10,8 +10,8 @@ use metadata::access::Change;
 use metadata::policy::PolicyStep;
 use metadata::retention::RetentionStep;
 use metadata::{
-    AlteredResource, Command, ConfigResource, DrainStep, Image, LinkStep, Mirror, NewTopic, NodeId,
-    RestoreStep, Stage, StandByStep, TopicId,
+    AlteredResource, Command, ConfigResource, DecommissionStep, Image, LinkStep, Mirror, NewTopic,
+    NodeId, RestoreStep, Stage, StandByStep, TopicId,
 };
 use net::audit::{json, Event};
 
@@ -59,10 +59,10 @@ pub(super) fn events(command: &Command, image: &Image) -> Vec<Option<Event>> {
         Command::UnregisterBroker { node } => on_node("RemoveNode", *node),
         Command::ReplaceNode { node, .. } => on_node("ReplaceNode", *node),
         Command::KeepOnly { node, .. } => on_node("ForceBootstrap", *node),
-        Command::Drain { node, step } => match step {
-            DrainStep::Begin => on_node("DecommissionNode", *node),
-            DrainStep::Cancel => on_node("CancelDecommission", *node),
-            DrainStep::Finish => on_node("RemoveNode", *node),
+        Command::Decommission { node, step } => match step {
+            DecommissionStep::Begin => on_node("DecommissionNode", *node),
+            DecommissionStep::Cancel => on_node("CancelDecommission", *node),
+            DecommissionStep::Finish => on_node("RemoveNode", *node),
         },
         Command::StandBy { node, step, .. } => match step {
             StandByStep::Admit => on_node("AdmitNode", *node).with(json!({ "stands_by": true })),

@@ -6,9 +6,9 @@ use metadata::access::{Change, Limit, QuotaEntity, QuotaName, Rate};
 use metadata::balancing::BalanceStep;
 use metadata::policy::PolicyStep;
 use metadata::{
-    AlteredResource, BackupMark, Command, ConfigChange, ConfigResource, DecodeError, DrainStep,
-    GroupId, LinkStep, MorePartitions, NewTopic, NodeId, ReplicaId, RestoreStep, ShardChoice,
-    StandByStep, State, StopStep, Term, TopicId, COMMAND_VERSION,
+    AlteredResource, BackupMark, Command, ConfigChange, ConfigResource, DecodeError,
+    DecommissionStep, GroupId, LinkStep, MorePartitions, NewTopic, NodeId, ReplicaId, RestoreStep,
+    ShardChoice, StandByStep, State, StopStep, Term, TopicId, COMMAND_VERSION,
 };
 use security::sasl::{Credential, Hash};
 use security::Secret;
@@ -64,7 +64,7 @@ fn samples() -> Vec<(Command, &'static str)> {
         (Command::AdmitNode { node, node_uuid }, "AdmitNode"),
         (Command::MoveReplicas { partitions: vec![(group, vec![node])] }, ""),
         (Command::FinishMove { group, began: 1 }, ""),
-        (Command::Drain { node, step: DrainStep::Finish }, "RemoveNode"),
+        (Command::Decommission { node, step: DecommissionStep::Finish }, "RemoveNode"),
         (Command::KeepOnly { node, term, empty: vec![] }, "ForceBootstrap"),
         (Command::ChangeAccess { changes }, "SetPassword"),
         (Command::SetFormatLevel { level: 1 }, "UpdateFeatures"),

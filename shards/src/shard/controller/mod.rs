@@ -233,7 +233,7 @@ impl Controller {
     /// Whether this node has ended because it was removed, after it has given all its replicas away.
     pub fn has_left_as_ordered(&self, own: metadata::NodeId) -> bool {
         let inner = self.inner.borrow();
-        matches!(inner.end, Some(End::Removed)) && inner.state.image().is_leaving(own)
+        matches!(inner.end, Some(End::Removed)) && inner.state.image().is_decommissioning(own)
     }
 
     /// The current metadata.

@@ -170,7 +170,7 @@ fn needs_trust(command: &Command) -> bool {
         | Command::ReserveEpochs { .. }
         | Command::MoveReplicas { .. }
         | Command::FinishMove { .. }
-        | Command::Drain { .. }
+        | Command::Decommission { .. }
         | Command::KeepOnly { .. }
         | Command::SetFormatLevel { .. }
         | Command::ReplaceNode { .. }

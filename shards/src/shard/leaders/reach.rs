@@ -109,7 +109,7 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
 }
 
 fn can_control(view: NodeView) -> bool {
-    view.can_lead().is_ok() && !view.has(Reason::Leaving)
+    view.can_lead().is_ok() && !view.has(Reason::Decommissioning)
 }
 
 /// Asks those of these nodes that respond whom they reach.

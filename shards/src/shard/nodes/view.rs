@@ -37,7 +37,7 @@ pub(crate) enum Reason {
     #[error("has a slow disk")]
     SlowDisk,
     #[error("is being decommissioned")]
-    Leaving,
+    Decommissioning,
     #[error("is in maintenance mode")]
     Maintenance,
     #[error("has a new address, which clients may not resolve yet")]
@@ -130,7 +130,7 @@ impl NodeView {
 
     /// Whether it can keep replicas, and store their records.
     pub(crate) fn may_store(self) -> Result<(), Reason> {
-        self.responds().and(self.without(&[FullDisk, Leaving, Standby]))
+        self.responds().and(self.without(&[FullDisk, Decommissioning, Standby]))
     }
 
     /// Whether it may get a copy of a partition. Whether that fits is a matter of the plan's budget.
@@ -156,7 +156,7 @@ impl NodeView {
     /// Whether it has no fault, and no operator is working on it.
     pub(crate) fn is_settled(self) -> Result<(), Reason> {
         self.can_lead()?;
-        self.without(&[Leaving, Maintenance, NewAddress, Grant, CopyCancelled])
+        self.without(&[Decommissioning, Maintenance, NewAddress, Grant, CopyCancelled])
     }
 
     fn without(self, reasons: &[Reason]) -> Result<(), Reason> {
@@ -188,7 +188,7 @@ impl ClusterView {
             .with(HangingDisk, nodes.slow_disks().hangs(node))
             .with(FullDisk, nodes.is_full(node))
             .with(SlowDisk, nodes.slow_disks().includes(node))
-            .with(Leaving, image.is_leaving(node))
+            .with(Decommissioning, image.is_decommissioning(node))
             .with(Maintenance, image.stops().maintenance.contains(&node))
             .with(NewAddress, nodes.inner.stale_names.includes(node, now))
             .with(Grant, image.stops().grants.contains_key(&node))

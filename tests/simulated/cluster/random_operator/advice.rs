@@ -42,8 +42,8 @@ impl Operator {
         if let Some(dead) = recovering.filter(|node| self.stage.cluster.is_dead(*node)) {
             let advice = self.remove(dead, "drain");
             let is_named = |node: &usize| advice.contains(&format!("remove {node} --cancel"));
-            if let Some(leaving) = self.nodes().into_iter().find(is_named) {
-                self.remove(leaving, "cancel");
+            if let Some(decommissioning) = self.nodes().into_iter().find(is_named) {
+                self.remove(decommissioning, "cancel");
             }
         }
         let cluster = &self.stage.cluster;

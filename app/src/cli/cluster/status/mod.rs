@@ -80,7 +80,7 @@ struct Node {
 enum State {
     Up,
     Down,
-    Leaving,
+    Decommissioning,
     /// It has no replica and no vote until somebody rebalances.
     Standby,
     NotAMember,
@@ -179,7 +179,7 @@ impl Node {
         let state = match () {
             // A node that is isolated names the others to Kafka clients, so that they find them.
             _ if broker.is_fenced || listed.is_some_and(|it| !it.reachable) => State::Down,
-            _ if http.leaving.is_some() => State::Leaving,
+            _ if http.leaving.is_some() => State::Decommissioning,
             _ if http.stands_by == Some(true) => State::Standby,
             _ => State::Up,
         };
@@ -220,7 +220,7 @@ impl State {
         match self {
             State::Up => "up",
             State::Down => "down",
-            State::Leaving => "leaving",
+            State::Decommissioning => "leaving",
             State::Standby => "standby",
             State::NotAMember => "not a member",
         }

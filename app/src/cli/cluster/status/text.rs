@@ -16,9 +16,9 @@ pub(crate) fn of(status: &Status) -> String {
     let mut out = format!("cluster {id}: {up} of {nodes} nodes up, controller {controller}\n\n");
     let (missing_majority, voters) = majority(status);
     let _ = write!(out, "{missing_majority}{}{}{voters}", nodes_table(status), level(status));
-    for (id, leaving) in status.members().filter_map(|it| Some((it.id, it.http.leaving.as_ref()?)))
+    for (id, progress) in status.members().filter_map(|it| Some((it.id, it.http.leaving.as_ref()?)))
     {
-        let _ = write!(out, "\nnode {id} is leaving: {}", removal::describe(leaving));
+        let _ = write!(out, "\nnode {id} is leaving: {}", removal::describe(progress));
     }
     for node in status.members().filter(|node| node.http.allowed_to_stop == Some(true)) {
         let _ = writeln!(out, "\nnode {} has been allowed to stop", node.id);
@@ -227,10 +227,10 @@ mod tests {
             MetadataResponse::default().with_topics(vec![topic])
         };
         let topics = of(vec![partition(0, 1, &[1, 2]), partition(1, 2, &[1, 2, 3])]);
-        let leaving = json!({ "partitions": 1 });
+        let progress = json!({ "partitions": 1 });
         let http = json!({ "format_level": 0, "partitions": { "count": 2, "rejecting_writes": 0 }, "nodes": [
             { "id": 1, "joined": true, "reachable": true, "version": "0.2.0", "format_level_max": 1 },
-            { "id": 2, "joined": true, "reachable": true, "version": "0.1.0", "format_level_max": 0, "leaving": leaving },
+            { "id": 2, "joined": true, "reachable": true, "version": "0.1.0", "format_level_max": 0, "leaving": progress },
             { "id": 3, "joined": true, "version": null, "format_level_max": null },
             { "id": 4, "joined": false, "raft_address": "node:9095" },
         ]});

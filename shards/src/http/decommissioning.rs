@@ -1,18 +1,18 @@
-//! How far a node is with leaving the cluster, and what blocks it, for operators. Any shard.
+//! How far the decommissioning of a node is, and what blocks it, for operators. Any shard.
 
 use metadata::{AddressedPartition, NodeId, Partition};
 
-use super::documents::Leaving;
+use super::documents::DecommissionProgress;
 use crate::api::Admin;
-use crate::cluster::membership::draining::partitions_on;
+use crate::cluster::membership::decommissioning::partitions_on;
 use crate::shard::nodes::view::NodeView;
 use crate::shard::Broker;
 
 /// Reasons that are shown.
 const REASONS_MAX: usize = 5;
 
-impl Leaving {
-    pub(super) fn of(broker: &Broker, node: NodeId) -> Leaving {
+impl DecommissionProgress {
+    pub(super) fn of(broker: &Broker, node: NodeId) -> DecommissionProgress {
         let image = broker.image();
         let able = broker.cluster().nodes_that(NodeView::may_receive);
         let mut blocked_by = Vec::new();
@@ -27,7 +27,7 @@ impl Leaving {
         }
         let partitions = partitions_on(&image, node).count();
         let mut staying = broker.nodes().voters(&image);
-        staying.retain(|other| !image.is_leaving(*other));
+        staying.retain(|other| !image.is_decommissioning(*other));
         let down: Vec<&NodeId> =
             staying.iter().filter(|other| !broker.nodes().is_alive(**other)).collect();
         // Its vote on the metadata goes only if those that are left can decide without it.
@@ -36,7 +36,7 @@ impl Leaving {
                 format!("node {down}, which cannot be reached, votes on the metadata: start it, or remove it first")
             }));
         }
-        Leaving { partitions, blocked_by }
+        DecommissionProgress { partitions, blocked_by }
     }
 }
 

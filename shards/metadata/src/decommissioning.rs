@@ -1,11 +1,11 @@
-//! How a node leaves the cluster in order. Part of the state machine of `__meta`, on shard 0.
+//! How a node is decommissioned. Part of the state machine of `__meta`, on shard 0.
 //!
-//! While it is leaving it gets no more replicas. The leader of `__meta` has those that it has moved to other
+//! While it is being decommissioned it gets no more replicas. The leader of `__meta` has those that it has moved to other
 //! nodes, and lets the node go when it has none. Also here: what is left if all nodes but one are lost.
 
 use std::sync::Arc;
 
-use super::command::{DrainStep, Outcome};
+use super::command::{DecommissionStep, Outcome};
 use super::error::MetaError;
 use super::ids::{GroupId, NodeId, Term};
 use super::image::{Image, Partition, Topic};
@@ -13,21 +13,27 @@ use super::shard_choice::Chosen;
 use super::state::State;
 
 impl State {
-    pub(super) fn drain(&mut self, node: NodeId, step: DrainStep) -> Result<Outcome, MetaError> {
-        let is_leaving = self.image.is_leaving(node);
+    pub(super) fn decommission(
+        &mut self,
+        node: NodeId,
+        step: DecommissionStep,
+    ) -> Result<Outcome, MetaError> {
+        let is_decommissioning = self.image.is_decommissioning(node);
         match step {
-            DrainStep::Begin if is_leaving => {}
-            DrainStep::Begin => {
-                check_leave(&self.image, node)?;
-                Arc::make_mut(&mut self.change().leaving).insert(node);
+            DecommissionStep::Begin if is_decommissioning => {}
+            DecommissionStep::Begin => {
+                check_decommission(&self.image, node)?;
+                Arc::make_mut(&mut self.change().decommissioning).insert(node);
             }
-            DrainStep::Cancel if !is_leaving => return Err(MetaError::NotLeaving(node)),
-            DrainStep::Cancel => {
-                Arc::make_mut(&mut self.change().leaving).remove(&node);
+            DecommissionStep::Cancel if !is_decommissioning => {
+                return Err(MetaError::NotDecommissioning(node))
+            }
+            DecommissionStep::Cancel => {
+                Arc::make_mut(&mut self.change().decommissioning).remove(&node);
                 self.take_back_moves_from(node);
             }
-            DrainStep::Finish => {
-                if is_leaving && !self.image.has_replicas_on(node) {
+            DecommissionStep::Finish => {
+                if is_decommissioning && !self.image.has_replicas_on(node) {
                     self.forget(node);
                 }
             }
@@ -51,7 +57,7 @@ impl State {
         let image = self.change();
         Arc::make_mut(&mut image.brokers).retain(|id, _| *id == node);
         Arc::make_mut(&mut image.members).retain(|id, _| *id == node);
-        (image.leaving, image.replica_recovery, image.stops) = Default::default();
+        (image.decommissioning, image.replica_recovery, image.stops) = Default::default();
         Arc::make_mut(&mut image.balancing).cordoned.retain(|id| *id == node);
         for topic in old.topics() {
             let mut kept = Topic::clone(topic);
@@ -83,18 +89,18 @@ impl State {
         }
     }
 
-    /// Refuses new replicas on nodes that are leaving.
+    /// Refuses new replicas on nodes that are being decommissioned.
     pub(super) fn check_staying<'a>(
         &self,
         mut nodes: impl Iterator<Item = &'a NodeId>,
     ) -> Result<(), MetaError> {
-        let leaving = nodes.find(|node| self.image.is_leaving(**node));
-        leaving.map_or(Ok(()), |node| Err(MetaError::Leaving(*node)))
+        let decommissioning = nodes.find(|node| self.image.is_decommissioning(**node));
+        decommissioning.map_or(Ok(()), |node| Err(MetaError::Decommissioning(*node)))
     }
 }
 
 /// Whether the other nodes can have all that this one has.
-fn check_leave(image: &Image, node: NodeId) -> Result<(), MetaError> {
+fn check_decommission(image: &Image, node: NodeId) -> Result<(), MetaError> {
     if image.broker(node).is_none() && image.member(node).is_none() {
         return Err(MetaError::UnknownBroker(node));
     }

@@ -1,13 +1,15 @@
-//! Moves all replicas away from nodes that are leaving the cluster, and lets each go when it has none.
+//! Moves all replicas away from nodes that are being decommissioned, and lets each go when it has none.
 //!
-//! The leader of `__meta` gives each partition another node in place of the leaving one; the partition's leader
+//! The leader of `__meta` gives each partition another node in place of the decommissioning one; the partition's leader
 //! carries that out (`reassignments.rs`). No step is remembered anywhere but in the metadata, so it does not
 //! matter which nodes fail in between, or who asked for it. The spare replicas of a node that was
 //! emptied and unregistered with Kafka's tools move in the same way. On shard 0.
 
 use std::time::Duration;
 
-use metadata::{Assignment, Command, DrainStep, GroupId, Image, NodeId, Partition, META_GROUP};
+use metadata::{
+    Assignment, Command, DecommissionStep, GroupId, Image, NodeId, Partition, META_GROUP,
+};
 use raft::eraftpb::ConfState;
 
 use super::budget;
@@ -16,6 +18,9 @@ use crate::config::spare_replicas::is_spare_of;
 use crate::shard::controller::submission;
 pub(crate) use crate::shard::replicas::proof::partitions_on;
 use crate::shard::Broker;
+
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::cluster::membership::draining";
 
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -29,8 +34,8 @@ pub(crate) async fn follow(broker: Broker) {
         }
         let image = broker.image();
         let retired = image.tally().wanted.keys().copied().filter(|node| is_retired(&image, *node));
-        for node in image.leaving().chain(retired) {
-            drain(&broker, node).await;
+        for node in image.decommissioning().chain(retired) {
+            decommission(&broker, node).await;
         }
     }
 }
@@ -44,9 +49,9 @@ fn is_retired(image: &Image, node: NodeId) -> bool {
         && partitions_on(image, node).all(is_spare)
 }
 
-/// Whether a node that is leaving has no replicas any more, except of `__meta`.
+/// Whether a node that is being decommissioned has no replicas any more, except of `__meta`.
 pub(crate) fn is_done(image: &Image, node: NodeId) -> bool {
-    image.is_leaving(node) && partitions_on(image, node).next().is_none()
+    image.is_decommissioning(node) && partitions_on(image, node).next().is_none()
 }
 
 /// Whether a node has a replica of `__meta`, as far as the leader knows. `members.rs` removes it.
@@ -59,18 +64,18 @@ fn is_in_metadata(broker: &Broker, image: &Image, node: NodeId) -> bool {
     replica.zip(now).is_some_and(|(member, now)| is_in(member.replica.0, &now))
 }
 
-async fn drain(broker: &Broker, node: NodeId) {
+async fn decommission(broker: &Broker, node: NodeId) {
     let image = broker.image();
     let is_empty = is_done(&image, node);
     if is_empty && is_in_metadata(broker, &image, node) {
         return;
     }
     let outcome = if is_empty {
-        broker.submit(Command::Drain { node, step: DrainStep::Finish }).await
+        broker.submit(Command::Decommission { node, step: DecommissionStep::Finish }).await
     } else {
         let plan = |budget| {
             let image = broker.image();
-            let is_gone = image.is_leaving(node) || is_retired(&image, node);
+            let is_gone = image.is_decommissioning(node) || is_retired(&image, node);
             let may_move = |group| is_gone && !needs_dead_node(broker, &image, group, node);
             replacements(&image, node, &able(broker, &image), budget, &may_move)
         };
@@ -85,10 +90,12 @@ async fn drain(broker: &Broker, node: NodeId) {
     };
     match outcome {
         Ok(_) if is_empty && broker.image().member(node).is_none() => {
-            tracing::info!("Node {node} has no replicas any more and has left the cluster");
+            tracing::info!(target: LOG_TARGET, "Node {node} has no replicas any more and has left the cluster");
         }
         Ok(_) => {}
-        Err(error) => tracing::debug!("node {node} does not leave yet: {error}"),
+        Err(error) => {
+            tracing::debug!(target: LOG_TARGET, "node {node} does not leave yet: {error}")
+        }
     }
 }
 
@@ -152,7 +159,9 @@ mod tests {
     #[test]
     fn replicas_go_to_another_rack_and_to_who_has_least() {
         let mut state = state(&[&[1, 2, 3], &[3, 1, 2], &[2, 3], &[5, 4]]);
-        state.apply(Command::Drain { node: NodeId(1), step: DrainStep::Begin }, 0).unwrap();
+        state
+            .apply(Command::Decommission { node: NodeId(1), step: DecommissionStep::Begin }, 0)
+            .unwrap();
         let moves = |image: &Image, able: &[i32]| -> Vec<Vec<NodeId>> {
             let moves = replacements(image, NodeId(1), &nodes(able), Budget::default(), &|_| true);
             moves.into_iter().map(|(_, to)| to).collect()

@@ -42,7 +42,7 @@ async fn has_all(client: &ClusterClient, asked: usize) {
 /// Whoever is asked, and whoever fails meanwhile: all records are on the others in the end, and the process of
 /// the node ends. The others can then do without any one of them.
 #[test]
-fn a_node_leaves_when_the_others_have_everything() {
+fn a_node_is_decommissioned_when_the_others_have_everything() {
     for_seeds(6, |seed| {
         let cluster = four(seed);
         let node = 1 + seed as usize % NODES;
@@ -124,7 +124,7 @@ fn a_removal_that_cannot_work_is_refused_and_another_one_cancelled() {
 /// A broker that stood alone moves to another machine, or a cluster shrinks to one node again.
 #[test]
 fn the_last_node_can_do_without_those_that_have_left() {
-    for (nodes, leaving) in [(2, vec![1]), (2, vec![2]), (3, vec![3, 2]), (3, vec![1, 2])] {
+    for (nodes, decommissioning) in [(2, vec![1]), (2, vec![2]), (3, vec![3, 2]), (3, vec![1, 2])] {
         let cluster = Cluster::with_options(7, &vec![Duration::ZERO; nodes], joining);
         cluster.await_starts(1);
         cluster.client(move |client| async move {
@@ -133,8 +133,8 @@ fn the_last_node_can_do_without_those_that_have_left() {
             write(&client, 1, 0..RECORDS).await;
         });
         cluster.sim.run_for(Duration::from_secs(2));
-        let last = (1..=nodes).find(|node| !leaving.contains(node)).expect("one stays");
-        for node in leaving {
+        let last = (1..=nodes).find(|node| !decommissioning.contains(node)).expect("one stays");
+        for node in decommissioning {
             cluster.client(move |client| async move {
                 let response = client.remove(last, node, "drain").await;
                 assert!(response.starts_with("HTTP/1.1 200"), "{response}");
@@ -153,8 +153,8 @@ fn the_last_node_can_do_without_those_that_have_left() {
 
 /// If the live node gave up its vote first, the last one would need the dead one for every further change.
 #[test]
-fn a_dead_node_loses_its_vote_before_a_node_that_leaves() {
-    for (dead, leaving) in [(2, 3), (3, 2)] {
+fn a_dead_node_loses_its_vote_before_a_decommissioning_node() {
+    for (dead, decommissioning) in [(2, 3), (3, 2)] {
         let cluster = Cluster::with_options(7, &[Duration::ZERO; 3], joining);
         cluster.await_starts(1);
         cluster.client(|client| async move { client.voters(1, 3).await });
@@ -162,7 +162,7 @@ fn a_dead_node_loses_its_vote_before_a_node_that_leaves() {
         cluster.crash(dead, CrashKind::Kill);
         cluster.sim.run_for(Duration::from_secs(3));
         cluster.client(move |client| async move {
-            for node in [leaving, dead] {
+            for node in [decommissioning, dead] {
                 let response = client.remove(1, node, "drain").await;
                 assert!(response.starts_with("HTTP/1.1 200"), "{response}");
             }
