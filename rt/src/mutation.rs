@@ -139,7 +139,7 @@ mutations! {
     /// A node counts as down as soon as it does not respond, which releases a waiting stop.
     BriefSilenceCountsAsDown,
     /// A reassignment changes the voters of a partition whatever grants there are.
-    MoveIgnoresGrant,
+    ReassignmentIgnoresGrant,
     /// An ordered queue delivers a key's next record before the end of the earlier one is stored.
     KeyFreedBeforeStore,
 }

@@ -1,6 +1,6 @@
 //! The old `__meta`: its snapshot, and the commands after it. They become one snapshot of today.
 //!
-//! The old snapshot lacks members, terms and moves. Of the commands only `FormCluster` has changed, and
+//! The old snapshot lacks members, terms and reassignments. Of the commands only `FormCluster` has changed, and
 //! today's state machine gives out the same ids for them. A sole voter has committed all of its entries.
 
 use std::io;

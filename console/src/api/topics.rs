@@ -132,7 +132,7 @@ pub(crate) async fn partitions(call: Call) -> Result<Reply> {
             "leader": leader.map(|node| node.0),
             "replicas": partition.replicas.iter().map(|it| it.node.0).collect::<Value>(),
             "in_sync": in_sync.iter().map(|node| node.0).collect::<Value>(),
-            "moving": partition.moving.is_some(),
+            "moving": partition.reassignment.is_some(),
             "start_offset": position.map(|it| it.start),
             "end_offset": position.map(|it| it.high_watermark),
             "size_bytes": position.map(|it| it.size_bytes),

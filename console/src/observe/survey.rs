@@ -56,7 +56,7 @@ pub(crate) struct Tally {
     pub all: usize,
     pub without_leader: usize,
     pub under_replicated: usize,
-    pub moving: usize,
+    pub reassigning: usize,
 }
 
 #[derive(Default)]
@@ -64,7 +64,7 @@ pub(crate) struct NodeRow {
     pub is_alive: bool,
     pub leaders: usize,
     pub replicas: usize,
-    /// Replicas that a move adds do not count. Those that are re-replicated do.
+    /// Replicas that a reassignment adds do not count. Those that are re-replicated do.
     pub behind: Vec<Asked>,
     pub records_behind: Option<i64>,
 }
@@ -136,8 +136,8 @@ impl Survey {
 
     /// Whether no repair is under way whose progress somebody would watch.
     fn is_calm(&self) -> bool {
-        let Tally { under_replicated, moving, .. } = self.partitions;
-        under_replicated == 0 && moving == 0 && self.reports.failures.is_empty()
+        let Tally { under_replicated, reassigning, .. } = self.partitions;
+        under_replicated == 0 && reassigning == 0 && self.reports.failures.is_empty()
     }
 
     pub(crate) fn topic(&self, name: &str) -> Option<&TopicRow> {
@@ -184,7 +184,7 @@ impl Survey {
         let ((leader, in_sync), mut lacks_replica) = (standing(broker, partition), false);
         for replica in &partition.replicas {
             let is_added =
-                partition.moving.as_ref().is_some_and(|it| !it.from.contains(&replica.node));
+                partition.reassignment.as_ref().is_some_and(|it| !it.from.contains(&replica.node));
             let is_behind = leader.is_some() && !in_sync.contains(&replica.node) && !is_added;
             lacks_replica |= is_behind;
             let Some(row) = self.nodes.get_mut(&replica.node) else { continue };
@@ -192,13 +192,16 @@ impl Survey {
             row.leaders += usize::from(leader == Some(replica.node));
             row.behind.extend(is_behind.then(|| Asked::from(partition.group)));
         }
-        let before_move = partition.moving.as_ref().map_or(0, |it| it.from.len().min(it.to.len()));
+        let before_reassignment =
+            partition.reassignment.as_ref().map_or(0, |it| it.from.len().min(it.to.len()));
         Tally {
             all: 1,
             without_leader: leader.is_none().into(),
-            under_replicated: (leader.is_none() || lacks_replica || in_sync.len() < before_move)
+            under_replicated: (leader.is_none()
+                || lacks_replica
+                || in_sync.len() < before_reassignment)
                 .into(),
-            moving: partition.moving.is_some().into(),
+            reassigning: partition.reassignment.is_some().into(),
         }
     }
 }
@@ -208,7 +211,7 @@ impl Tally {
         self.all += other.all;
         self.without_leader += other.without_leader;
         self.under_replicated += other.under_replicated;
-        self.moving += other.moving;
+        self.reassigning += other.reassigning;
     }
 }
 

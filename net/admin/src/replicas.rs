@@ -14,13 +14,13 @@ use kafka_protocol::messages::{
 };
 
 /// The nodes of a partition before and after.
-pub struct Move {
+pub struct Reassignment {
     pub from: Vec<i32>,
     pub to: Vec<i32>,
 }
 
 /// By partition.
-pub type Moves = BTreeMap<i32, Move>;
+pub type Reassignments = BTreeMap<i32, Reassignment>;
 
 /// Unlike Metadata, it lists a broker that has just gone only `with_fenced`, which needs Kafka 4.0.
 pub async fn brokers<C: Cluster>(
@@ -83,12 +83,12 @@ pub async fn free_and_reserved_bytes<C: Cluster>(
     Some((free, reserve.and_then(|it| it.first_chunk().copied()).map(u64::from_be_bytes)))
 }
 
-/// The moves of these partitions that have not ended.
+/// The reassignments of these partitions that have not ended.
 pub async fn under_way<C: Cluster>(
     cluster: &C,
     topic: &str,
     partitions: impl Iterator<Item = i32>,
-) -> Result<Moves, C::Error> {
+) -> Result<Reassignments, C::Error> {
     let asked = ListPartitionReassignmentsTopics::default()
         .with_name(text(topic))
         .with_partition_indexes(partitions.collect());
@@ -101,19 +101,19 @@ pub async fn under_way<C: Cluster>(
         response.error_code,
         response.error_message.as_ref(),
     )?;
-    let moves = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| {
+    let reassignments = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| {
         let without = |these: &[BrokerId]| {
             it.replicas.iter().filter(|node| !these.contains(node)).map(|node| node.0).collect()
         };
         (
             it.partition_index,
-            Move { from: without(&it.adding_replicas), to: without(&it.removing_replicas) },
+            Reassignment { from: without(&it.adding_replicas), to: without(&it.removing_replicas) },
         )
     });
-    Ok(moves.collect())
+    Ok(reassignments.collect())
 }
 
-/// Gives these partitions the same nodes, or cancels their moves. Returns the outcome of each.
+/// Gives these partitions the same nodes, or cancels their reassignments. Returns the outcome of each.
 pub async fn reassign<C: Cluster>(
     cluster: &C,
     topic: &str,

@@ -1,16 +1,16 @@
 //! What placement must remember: topics that were placed by hand, cordoned nodes, and the balancer's
-//! recent moves. Part of the state machine of `__meta`, on shard 0.
+//! recent reassignments. Part of the state machine of `__meta`, on shard 0.
 //!
 //! The controller plans. This guarantees that a plan overwrites no other reassignment, and lets the
-//! next controller know which moves it must not undo.
+//! next controller know which reassignments it must not undo.
 //!
 //! ```text
 //! step:     0 mark as manual: list<topic id>
 //!           1 cordon: node i32, cordoned u8
-//!           2 begin: list<move>
+//!           2 begin: list<reassignment>
 //!           3 confirm: list<{topic id, partitions u32}>                    from format level 13 on
-//! move:     group u64, list<node i32 before>, list<node i32 after>, reason str
-//! snapshot: list<topic id>, list<node i32>, list<{move, version in which it began u64, time in ms i64}>
+//! reassignment: group u64, list<node i32 before>, list<node i32 after>, reason str
+//! snapshot: list<topic id>, list<node i32>, list<{reassignment, version in which it began u64, time in ms i64}>
 //! ```
 
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ use super::state::State;
 
 /// The topic configuration by which a user overrides whether the balancer may move a topic.
 pub const TOPIC_KEY: &str = "auto.balance";
-const REMEMBERED_MOVES_MAX: usize = 2048;
+const REMEMBERED_REASSIGNMENTS_MAX: usize = 2048;
 /// A topic is marked before it is created, so marks without a topic are kept up to this number.
 const UNUSED_MARKS_MAX: usize = 20_000;
 
@@ -37,12 +37,12 @@ pub struct Balancing {
     /// The nodes of which all data directories are cordoned.
     pub cordoned: BTreeSet<NodeId>,
     /// The oldest comes first.
-    pub moves: Arc<Vec<BegunMove>>,
+    pub reassignments: Arc<Vec<BegunReassignment>>,
 }
 
 /// Replaces or adds replicas of a partition, or only chooses another preferred leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlannedMove {
+pub struct PlannedReassignment {
     pub group: GroupId,
     pub from: Assignment,
     pub to: Assignment,
@@ -50,9 +50,9 @@ pub struct PlannedMove {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BegunMove {
-    pub planned: PlannedMove,
-    /// As in [`crate::Move`].
+pub struct BegunReassignment {
+    pub planned: PlannedReassignment,
+    /// As in [`crate::Reassignment`].
     pub began: u64,
     pub time_ms: i64,
 }
@@ -66,9 +66,9 @@ pub enum BalanceStep {
         node: NodeId,
         is_cordoned: bool,
     },
-    /// Skips the moves that the metadata no longer allows.
+    /// Skips the reassignments that the metadata no longer allows.
     Begin {
-        moves: Vec<PlannedMove>,
+        reassignments: Vec<PlannedReassignment>,
     },
     /// The placement of these topics is no longer provisional. Each comes with its number of partitions.
     Confirm {
@@ -89,29 +89,32 @@ impl Balancing {
         chosen.map_or_else(|| !self.manual.contains(&topic.id), |value| value == "true")
     }
 
-    /// The balancer's moves that have not ended, and that nobody has changed.
-    pub fn running<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a PlannedMove> {
-        let is_running = |begun: &&BegunMove| {
+    /// The balancer's reassignments that have not ended, and that nobody has changed.
+    pub fn running<'a>(
+        &'a self,
+        image: &'a Image,
+    ) -> impl Iterator<Item = &'a PlannedReassignment> {
+        let is_running = |begun: &&BegunReassignment| {
             let found = image.partition_by_group(begun.planned.group);
-            found.and_then(|found| Some(found.partition.moving.as_ref()?.began))
+            found.and_then(|found| Some(found.partition.reassignment.as_ref()?.began))
                 == Some(begun.began)
         };
-        // A step begins only when all earlier ones have ended, and its moves share their time.
-        let last_ms = self.moves.last().map(|begun| begun.time_ms);
+        // A step begins only when all earlier ones have ended, and its reassignments share their time.
+        let last_ms = self.reassignments.last().map(|begun| begun.time_ms);
         let of_last_step =
-            self.moves.iter().rev().take_while(move |begun| Some(begun.time_ms) == last_ms);
+            self.reassignments.iter().rev().take_while(move |begun| Some(begun.time_ms) == last_ms);
         of_last_step.filter(is_running).map(|begun| &begun.planned)
     }
 
     /// Whether one of those is the reassignment of this partition.
-    pub fn is_moving(&self, image: &Image, group: GroupId) -> bool {
+    pub fn is_reassigning(&self, image: &Image, group: GroupId) -> bool {
         self.running(image).any(|planned| planned.group == group)
     }
 
     pub(super) fn write(&self, out: &mut Writer) {
         out.list(&self.manual, |out, topic| out.uuid(topic.0));
         out.list(&self.cordoned, |out, node| out.i32(node.0));
-        out.list(self.moves.iter(), |out, begun| {
+        out.list(self.reassignments.iter(), |out, begun| {
             begun.planned.write(out);
             out.u64(begun.began);
             out.i64(begun.time_ms);
@@ -121,15 +124,19 @@ impl Balancing {
     pub(super) fn read(fields: &mut Fields<'_>) -> Result<Balancing, FieldError> {
         let manual = fields.list(read_topic_id)?.into_iter().collect();
         let cordoned = BTreeSet::from_iter(read_assignment(fields)?);
-        let moves = fields.list(|fields| {
-            let planned = PlannedMove::read(fields)?;
-            Ok::<_, FieldError>(BegunMove { planned, began: fields.u64()?, time_ms: fields.i64()? })
+        let reassignments = fields.list(|fields| {
+            let planned = PlannedReassignment::read(fields)?;
+            Ok::<_, FieldError>(BegunReassignment {
+                planned,
+                began: fields.u64()?,
+                time_ms: fields.i64()?,
+            })
         })?;
-        Ok(Balancing { manual, cordoned, moves: Arc::new(moves) })
+        Ok(Balancing { manual, cordoned, reassignments: Arc::new(reassignments) })
     }
 }
 
-impl PlannedMove {
+impl PlannedReassignment {
     /// The first node that gets a copy, if any does.
     pub fn target(&self) -> Option<NodeId> {
         self.targets().next()
@@ -147,8 +154,8 @@ impl PlannedMove {
         out.str(&self.reason);
     }
 
-    fn read(fields: &mut Fields<'_>) -> Result<PlannedMove, FieldError> {
-        Ok(PlannedMove {
+    fn read(fields: &mut Fields<'_>) -> Result<PlannedReassignment, FieldError> {
+        Ok(PlannedReassignment {
             group: GroupId(fields.u64()?),
             from: read_assignment(fields)?,
             to: read_assignment(fields)?,
@@ -169,9 +176,9 @@ impl BalanceStep {
                 out.i32(node.0);
                 out.bool(*is_cordoned);
             }
-            BalanceStep::Begin { moves } => {
+            BalanceStep::Begin { reassignments } => {
                 out.u8(2);
-                out.list(moves, |out, planned| planned.write(out));
+                out.list(reassignments, |out, planned| planned.write(out));
             }
             BalanceStep::Confirm { topics } => {
                 out.u8(3);
@@ -187,7 +194,7 @@ impl BalanceStep {
         Ok(match fields.u8()? {
             0 => BalanceStep::MarkManual { topics: fields.list(read_topic_id)? },
             1 => BalanceStep::Cordon { node: NodeId(fields.i32()?), is_cordoned: fields.bool()? },
-            2 => BalanceStep::Begin { moves: fields.list(PlannedMove::read)? },
+            2 => BalanceStep::Begin { reassignments: fields.list(PlannedReassignment::read)? },
             3 => BalanceStep::Confirm {
                 topics: fields.list(|it| Ok::<_, FieldError>((read_topic_id(it)?, it.u32()?)))?,
             },
@@ -220,28 +227,34 @@ impl State {
                 };
             }
             BalanceStep::Begin { .. }
-                if !self.image.tally().moving.is_empty() || !self.image.stops.grants.is_empty() => {
-            }
-            BalanceStep::Begin { moves } => {
-                let remembered = Arc::make_mut(&mut balancing.moves);
+                if !self.image.tally().reassigning.is_empty()
+                    || !self.image.stops.grants.is_empty() => {}
+            BalanceStep::Begin { reassignments } => {
+                let remembered = Arc::make_mut(&mut balancing.reassignments);
                 remembered.extend(
-                    moves.into_iter().filter_map(|planned| self.begin_move(planned, now_ms)),
+                    reassignments
+                        .into_iter()
+                        .filter_map(|planned| self.begin_reassignment(planned, now_ms)),
                 );
-                remembered.drain(..remembered.len().saturating_sub(REMEMBERED_MOVES_MAX));
+                remembered.drain(..remembered.len().saturating_sub(REMEMBERED_REASSIGNMENTS_MAX));
             }
         }
         self.change().balancing = Arc::new(balancing);
         Outcome::Done
     }
 
-    fn begin_move(&mut self, planned: PlannedMove, time_ms: i64) -> Option<BegunMove> {
+    fn begin_reassignment(
+        &mut self,
+        planned: PlannedReassignment,
+        time_ms: i64,
+    ) -> Option<BegunReassignment> {
         let found = self.image.partition_by_group(planned.group)?;
         let is_allowed = self.image.balancing.includes(found.topic)
-            && found.partition.moving.is_none()
+            && found.partition.reassignment.is_none()
             && found.partition.wanted_nodes() == planned.from
             && planned.targets().all(|node| !self.image.balancing.cordoned.contains(&node));
-        is_allowed.then(|| self.move_replicas(planned.group, planned.to.clone()))?.ok()?;
-        Some(BegunMove { planned, began: self.image.version, time_ms })
+        is_allowed.then(|| self.reassign_partition(planned.group, planned.to.clone()))?.ok()?;
+        Some(BegunReassignment { planned, began: self.image.version, time_ms })
     }
 }
 
@@ -254,7 +267,7 @@ mod tests {
 
     const TOPIC: TopicId = TopicId(Uuid::max());
 
-    /// Whether a move from node 1 to node 2 begins after this command.
+    /// Whether a reassignment from node 1 to node 2 begins after this command.
     fn begins_after(earlier: impl Fn(GroupId) -> Command) -> bool {
         let mut state = State::new();
         state.apply(Command::SetFormatLevel { level: FORMAT_LEVEL }, 0).unwrap();
@@ -276,9 +289,10 @@ mod tests {
         };
         state.apply(Command::CreateTopics { topics: vec![topic] }, 0).unwrap();
         let group = state.image().topic("t").unwrap().partitions[0].group;
-        let planned = PlannedMove { group, from, to: vec![NodeId(2)], reason: "why".into() };
+        let planned =
+            PlannedReassignment { group, from, to: vec![NodeId(2)], reason: "why".into() };
         for command in
-            [earlier(group), Command::Balance(BalanceStep::Begin { moves: vec![planned] })]
+            [earlier(group), Command::Balance(BalanceStep::Begin { reassignments: vec![planned] })]
         {
             assert_eq!(Command::decode(&command.encode(5)), Ok((5, command.clone())));
             state.apply(command, 5).unwrap();
@@ -297,7 +311,7 @@ mod tests {
         assert!(!begins_after(|_| Command::Balance(BalanceStep::MarkManual {
             topics: vec![TOPIC]
         })));
-        assert!(!begins_after(|group| Command::MoveReplicas {
+        assert!(!begins_after(|group| Command::ReassignPartitions {
             partitions: vec![(group, vec![NodeId(3)])]
         }));
     }

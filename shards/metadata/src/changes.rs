@@ -79,7 +79,7 @@ mod tests {
         let name = number.to_string();
         let command = match image.topic(&name) {
             Some(topic) if deletes => Command::DeleteTopics { topics: vec![topic.id] },
-            Some(topic) => Command::MoveReplicas {
+            Some(topic) => Command::ReassignPartitions {
                 partitions: vec![(topic.partitions[1].group, vec![NodeId(2)])],
             },
             None => {

@@ -16,8 +16,8 @@
 //! 9 SetFeatureLevel   level i16
 //! 10 ReserveEpochs    term u64
 //! 11 AdmitNode        node i32, node_uuid [16]
-//! 12 MoveReplicas     list<{group u64, list<node i32>}>; no node ends a move and takes it back
-//! 13 FinishMove       group u64, began u64
+//! 12 ReassignPartitions list<{group u64, list<node i32>}>; no node ends a reassignment and takes it back
+//! 13 FinishReassignment group u64, began u64
 //! 14 Decommission     node i32, step u8: 1 begin | 2 cancel | 3 finish
 //! 15 KeepOnly         node i32, term u64, list<group u64>
 //! 16 ChangeAccess     list<change>, see `access/codec.rs`
@@ -26,7 +26,7 @@
 //! 19 RenewReplica     group u64, replica u64, began u64
 //! 20 RecoverPartitions term u64, list<{group u64, began u64, keep option<u64>, list<node i32>}>
 //! 21 StandBy          node i32, node_uuid [16], step u8: 1 admit | 2 end | 3 forget
-//! 22 LimitMoves       bytes_per_second u64
+//! 22 LimitReassignments bytes_per_second u64
 //! 23 OnShards         shards u16, list<list<shard u16>>, kind u8: 4 | 6, its body       from format level 3 on
 //! 24 Restore          step, see `restore.rs`                                            from format level 4 on
 //! 25 MarkBackup       mark, see `backup_mark.rs`                                        from format level 6 on
@@ -95,12 +95,12 @@ pub enum Command {
     /// Makes a node a member of the cluster, with a replica of `__meta` of its own. Repeating it for
     /// the same node changes nothing; another node with its id is refused.
     AdmitNode { node: NodeId, node_uuid: Uuid },
-    /// Has the replicas of partitions moved to other nodes, each partition independently. Until a move is
-    /// finished, a partition has its old replicas and the new ones. No nodes: the move under way is taken back.
-    MoveReplicas { partitions: Vec<(GroupId, Assignment)> },
-    /// The Raft group of a partition has exactly the voters that the move which began in this version of the
-    /// image asked for. The other replicas cease to exist. It changes nothing if another move has begun since.
-    FinishMove { group: GroupId, began: u64 },
+    /// Has the replicas of partitions moved to other nodes, each partition independently. Until a reassignment is
+    /// finished, a partition has its old replicas and the new ones. No nodes: the reassignment under way is taken back.
+    ReassignPartitions { partitions: Vec<(GroupId, Assignment)> },
+    /// The Raft group of a partition has exactly the voters that the reassignment which began in this version of the
+    /// image asked for. The other replicas cease to exist. It changes nothing if another reassignment has begun since.
+    FinishReassignment { group: GroupId, began: u64 },
     /// A node leaves the cluster in order: first it gets no more replicas, and those that it has are moved.
     Decommission { node: NodeId, step: DecommissionStep },
     /// All other nodes are lost for good, and so is what they had. Partitions of which this node has nothing
@@ -119,8 +119,8 @@ pub enum Command {
     RecoverPartitions { term: Term, partitions: Vec<UncleanRecovery> },
     /// A node is a member without replicas and without a vote.
     StandBy { node: NodeId, node_uuid: Uuid, step: StandByStep },
-    /// Limits how fast all moves together copy records; 0 lifts the limit.
-    LimitMoves { bytes_per_second: u64 },
+    /// Limits how fast all reassignments together copy records; 0 lifts the limit.
+    LimitReassignments { bytes_per_second: u64 },
     /// A [`Command::CreateTopics`] or [`Command::CreatePartitions`] whose partitions begin on chosen shards.
     OnShards { choice: ShardChoice, command: Box<Command> },
     /// Begins a restore from the bucket, or takes it a step further.
@@ -131,7 +131,7 @@ pub enum Command {
     Link { step: LinkStep },
     /// Changes the grants to stop, or the nodes in maintenance.
     Stop(StopStep),
-    /// Cordons a node, marks placements, or begins the balancer's moves.
+    /// Cordons a node, marks placements, or begins the balancer's reassignments.
     Balance(BalanceStep),
     /// Changes the security policy.
     Policy(PolicyStep),
@@ -147,7 +147,7 @@ pub enum Command {
 pub enum DecommissionStep {
     /// From now on the node is being decommissioned.
     Begin = 1,
-    /// It stays. Moves that would take a replica from it are taken back.
+    /// It stays. Reassignments that would take a replica from it are taken back.
     Cancel = 2,
     /// It is no member any more, and its id is free. Changes nothing if it has a replica, or stays by now.
     Finish = 3,
@@ -207,7 +207,7 @@ pub struct AlteredResource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Done,
-    /// CreateTopics, DeleteTopics, CreatePartitions, AlterConfigs, MoveReplicas.
+    /// CreateTopics, DeleteTopics, CreatePartitions, AlterConfigs, ReassignPartitions.
     Each(Vec<Result<(), MetaError>>),
     /// AllocateProducerIds: the block is `first .. first + count`.
     ProducerIds {
@@ -259,8 +259,8 @@ impl Command {
             Command::SetFeatureLevel { .. } => 9,
             Command::ReserveEpochs { .. } => 10,
             Command::AdmitNode { .. } => 11,
-            Command::MoveReplicas { .. } => 12,
-            Command::FinishMove { .. } => 13,
+            Command::ReassignPartitions { .. } => 12,
+            Command::FinishReassignment { .. } => 13,
             Command::Decommission { .. } => 14,
             Command::KeepOnly { .. } => 15,
             Command::ChangeAccess { .. } => 16,
@@ -269,7 +269,7 @@ impl Command {
             Command::RenewReplica { .. } => 19,
             Command::RecoverPartitions { .. } => 20,
             Command::StandBy { .. } => 21,
-            Command::LimitMoves { .. } => 22,
+            Command::LimitReassignments { .. } => 22,
             Command::OnShards { .. } => 23,
             Command::Restore { .. } => 24,
             Command::MarkBackup { .. } => 25,
@@ -312,8 +312,10 @@ impl Command {
                 w.i32(node.0);
                 w.uuid(*node_uuid);
             }
-            Command::MoveReplicas { partitions } => w.list(partitions, write_move),
-            Command::FinishMove { group, began } => {
+            Command::ReassignPartitions { partitions } => {
+                w.list(partitions, write_reassigned_partition)
+            }
+            Command::FinishReassignment { group, began } => {
                 w.u64(group.0);
                 w.u64(*began);
             }
@@ -339,7 +341,7 @@ impl Command {
                 w.uuid(*node_uuid);
                 w.u8(*step as u8);
             }
-            Command::LimitMoves { bytes_per_second } => w.u64(*bytes_per_second),
+            Command::LimitReassignments { bytes_per_second } => w.u64(*bytes_per_second),
             Command::OnShards { choice, command } => write_on_shards(w, choice, command),
             Command::Restore { step } => step.write(w),
             Command::MarkBackup { mark } => mark.write(w),
@@ -377,8 +379,8 @@ impl Command {
                 node: NodeId(r.i32()?),
                 node_uuid: Uuid::from_bytes(r.array()?),
             },
-            12 => Command::MoveReplicas { partitions: r.list(read_move)? },
-            13 => Command::FinishMove { group: GroupId(r.u64()?), began: r.u64()? },
+            12 => Command::ReassignPartitions { partitions: r.list(read_reassigned_partition)? },
+            13 => Command::FinishReassignment { group: GroupId(r.u64()?), began: r.u64()? },
             14 => {
                 Command::Decommission { node: NodeId(r.i32()?), step: read_decommission_step(r)? }
             }
@@ -407,7 +409,7 @@ impl Command {
                 node_uuid: Uuid::from_bytes(r.array()?),
                 step: replica_recovery::read_step(r)?,
             },
-            22 => Command::LimitMoves { bytes_per_second: r.u64()? },
+            22 => Command::LimitReassignments { bytes_per_second: r.u64()? },
             23 => read_on_shards(r)?,
             24 => Command::Restore { step: RestoreStep::read(r)? },
             25 => Command::MarkBackup { mark: BackupMark::read(r)? },
@@ -521,12 +523,12 @@ pub(super) fn read_member(r: &mut Fields<'_>) -> Result<Member, FieldError> {
     })
 }
 
-fn write_move(w: &mut Writer, (group, nodes): &(GroupId, Assignment)) {
+fn write_reassigned_partition(w: &mut Writer, (group, nodes): &(GroupId, Assignment)) {
     w.u64(group.0);
     write_assignment(w, nodes);
 }
 
-fn read_move(r: &mut Fields<'_>) -> Result<(GroupId, Assignment), FieldError> {
+fn read_reassigned_partition(r: &mut Fields<'_>) -> Result<(GroupId, Assignment), FieldError> {
     Ok((GroupId(r.u64()?), read_assignment(r)?))
 }
 

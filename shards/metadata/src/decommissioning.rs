@@ -30,7 +30,7 @@ impl State {
             }
             DecommissionStep::Cancel => {
                 Arc::make_mut(&mut self.change().decommissioning).remove(&node);
-                self.take_back_moves_from(node);
+                self.cancel_reassignments_from(node);
             }
             DecommissionStep::Finish => {
                 if is_decommissioning && !self.image.has_replicas_on(node) {
@@ -64,7 +64,7 @@ impl State {
             for partition in &mut kept.partitions {
                 match partition.replica_on(node).filter(|_| !empty.contains(&partition.group)) {
                     Some(replica) => {
-                        (partition.replicas, partition.moving) = (vec![replica], None);
+                        (partition.replicas, partition.reassignment) = (vec![replica], None);
                     }
                     None => *partition = self.place(&[vec![node]], Chosen::default()).remove(0),
                 }
@@ -76,16 +76,16 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn take_back_moves_from(&mut self, node: NodeId) {
+    fn cancel_reassignments_from(&mut self, node: NodeId) {
         let leaves = |partition: &&Partition| {
-            let moving = partition.moving.as_ref();
-            moving.is_some_and(|it| it.from.contains(&node) && !it.to.contains(&node))
+            let reassignment = partition.reassignment.as_ref();
+            reassignment.is_some_and(|it| it.from.contains(&node) && !it.to.contains(&node))
         };
         let image = self.image();
         let partitions = image.topics().flat_map(|topic| &topic.partitions);
         for partition in partitions.filter(leaves) {
-            // One of the other nodes may be gone; then the move goes on.
-            let _ = self.move_replicas(partition.group, Vec::new());
+            // One of the other nodes may be gone; then the reassignment goes on.
+            let _ = self.reassign_partition(partition.group, Vec::new());
         }
     }
 

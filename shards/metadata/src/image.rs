@@ -136,12 +136,12 @@ pub struct Partition {
     /// voters too, itself not among them, and learns from the log who votes now.
     pub first_voters: Vec<ReplicaId>,
     /// Set while replicas are moved to other nodes.
-    pub moving: Option<Move>,
+    pub reassignment: Option<Reassignment>,
 }
 
 /// A change of the nodes that hold a partition. `replicas` has both until it is finished.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Move {
+pub struct Reassignment {
     /// The version of the image in which it began.
     pub began: u64,
     pub from: Assignment,
@@ -392,8 +392,8 @@ pub fn is_internal(name: &str) -> bool {
 impl Partition {
     /// The replicas that the partition is to keep, in order: all of them unless they are being moved.
     pub fn wanted(&self) -> Vec<Replica> {
-        let Some(moving) = &self.moving else { return self.replicas.clone() };
-        moving.to.iter().filter_map(|node| self.replica_on(*node)).collect()
+        let Some(reassignment) = &self.reassignment else { return self.replicas.clone() };
+        reassignment.to.iter().filter_map(|node| self.replica_on(*node)).collect()
     }
 
     pub fn replica_on(&self, node: NodeId) -> Option<Replica> {
@@ -412,8 +412,10 @@ impl Partition {
     /// How many replicas must be in sync for a write with acks=all, if the topic asks for `minimum`. Nothing is
     /// committed without a majority, and new replicas have no vote yet.
     pub fn needed_in_sync(&self, minimum: usize) -> usize {
-        let voters =
-            self.moving.as_ref().map_or(self.replicas.len(), |it| it.from.len().min(it.to.len()));
+        let voters = self
+            .reassignment
+            .as_ref()
+            .map_or(self.replicas.len(), |it| it.from.len().min(it.to.len()));
         Partition::needed_of(voters, minimum)
     }
 
@@ -422,13 +424,13 @@ impl Partition {
         minimum.min(voters).max(voters / 2 + 1)
     }
 
-    /// Whether the move that is under way has added this replica, or fills it in place of a lost one.
+    /// Whether the reassignment that is under way has added this replica, or fills it in place of a lost one.
     pub fn is_new(&self, replica: Replica) -> bool {
-        self.moving.as_ref().is_some_and(|moving| {
-            let is_rereplication =
-                moving.from == moving.to && moving.to.len() == self.replicas.len();
+        self.reassignment.as_ref().is_some_and(|reassignment| {
+            let is_rereplication = reassignment.from == reassignment.to
+                && reassignment.to.len() == self.replicas.len();
             let is_newest = self.replicas.iter().all(|other| other.id <= replica.id);
-            !moving.from.contains(&replica.node) || is_rereplication && is_newest
+            !reassignment.from.contains(&replica.node) || is_rereplication && is_newest
         })
     }
 
@@ -438,11 +440,12 @@ impl Partition {
     pub(crate) fn can_lose(&self, node: NodeId) -> bool {
         let others = self.replicas.iter().filter(|replica| replica.node != node);
         let newest = self.replicas.iter().max_by_key(|replica| replica.id);
-        let fills_only = |moving: &Move| {
-            moving.from == moving.to
-                && moving.to.len() == self.replicas.len()
+        let fills_only = |reassignment: &Reassignment| {
+            reassignment.from == reassignment.to
+                && reassignment.to.len() == self.replicas.len()
                 && newest.is_some_and(|replica| replica.node == node)
         };
-        others.count() > self.replicas.len() / 2 && self.moving.as_ref().is_none_or(fills_only)
+        others.count() > self.replicas.len() / 2
+            && self.reassignment.as_ref().is_none_or(fills_only)
     }
 }

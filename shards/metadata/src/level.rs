@@ -110,7 +110,7 @@ impl Command {
             | Command::RenewReplica { .. }
             | Command::RecoverPartitions { .. }
             | Command::StandBy { .. }
-            | Command::LimitMoves { .. } => REPLICA_RECOVERY_LEVEL,
+            | Command::LimitReassignments { .. } => REPLICA_RECOVERY_LEVEL,
             Command::OnShards { .. } => SCALING_LEVEL,
             Command::Restore { .. } => BUCKET_LEVEL,
             Command::MarkBackup { .. } => OWNERSHIP_LEVEL,
@@ -133,8 +133,8 @@ impl Command {
             | Command::SetFeatureLevel { .. }
             | Command::ReserveEpochs { .. }
             | Command::AdmitNode { .. }
-            | Command::MoveReplicas { .. }
-            | Command::FinishMove { .. }
+            | Command::ReassignPartitions { .. }
+            | Command::FinishReassignment { .. }
             | Command::Decommission { .. }
             | Command::KeepOnly { .. }
             | Command::ChangeAccess { .. } => 0,

@@ -43,8 +43,8 @@ pub use command::{
 pub use error::{MetaError, SubmitError};
 pub use ids::{base64url, GroupId, NodeId, ProducerIdBlock, ReplicaId, Term, TopicId};
 pub use image::{
-    is_internal, AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica,
-    Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
+    is_internal, AddressedPartition, Broker, Configs, Image, Member, Partition, Reassignment,
+    Replica, Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
 pub use level::{
     enabled_between, BALANCING_LEVEL, BUCKET_LEVEL, FORMAT_LEVEL, KEPT_FILES_LEVEL, LINKS_LEVEL,

@@ -1,5 +1,5 @@
 //! How the metadata give up what is lost: disks, single replicas, and the majority of a partition. Also here: members
-//! that stand by, and the rate of moves. Part of the state machine of `__meta`, from format level 2 on.
+//! that stand by, and the rate of reassignments. Part of the state machine of `__meta`, from format level 2 on.
 //!
 //! The metadata do not know which replicas are healthy. The proposer has asked them, and names the state that it has
 //! seen, so that two decisions about one partition cannot both take effect.
@@ -22,7 +22,7 @@ use super::state::State;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UncleanRecovery {
     pub group: GroupId,
-    /// [`Partition::move_began`], as the proposer has seen it.
+    /// [`Partition::reassignment_began`], as the proposer has seen it.
     pub began: u64,
     /// The replica that stays. All others give way to new ones, which copy it.
     pub keep: Option<ReplicaId>,
@@ -52,9 +52,9 @@ pub enum StandByStep {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReplicaRecovery {
     pub standing_by: BTreeSet<NodeId>,
-    /// Until the move that fills the other replicas is finished.
+    /// Until the reassignment that fills the other replicas is finished.
     pub rulers: BTreeMap<GroupId, Ruler>,
-    pub move_bytes_per_second: u64,
+    pub reassignment_bytes_per_second: u64,
 }
 
 impl Image {
@@ -71,9 +71,9 @@ impl Image {
         self.replica_recovery.rulers.get(&group).copied()
     }
 
-    /// How fast all moves together may copy records.
-    pub fn move_bytes_per_second(&self) -> Option<u64> {
-        Some(self.replica_recovery.move_bytes_per_second).filter(|rate| *rate > 0)
+    /// How fast all reassignments together may copy records.
+    pub fn reassignment_bytes_per_second(&self) -> Option<u64> {
+        Some(self.replica_recovery.reassignment_bytes_per_second).filter(|rate| *rate > 0)
     }
 
     /// Whether any partition has a replica on a node.
@@ -83,9 +83,9 @@ impl Image {
 }
 
 impl Partition {
-    /// The version of the image in which the move under way began; 0 if there is none.
-    pub fn move_began(&self) -> u64 {
-        self.moving.as_ref().map_or(0, |moving| moving.began)
+    /// The version of the image in which the reassignment under way began; 0 if there is none.
+    pub fn reassignment_began(&self) -> u64 {
+        self.reassignment.as_ref().map_or(0, |reassignment| reassignment.began)
     }
 }
 
@@ -151,7 +151,7 @@ impl State {
     ) -> Result<(Arc<Topic>, i32, Partition), MetaError> {
         let found = self.image.partition_by_group(group).filter(|found| {
             let has = |id| found.partition.replicas.iter().any(|it| it.id == id);
-            found.partition.move_began() == began && replica.is_none_or(has)
+            found.partition.reassignment_began() == began && replica.is_none_or(has)
         });
         let found = found.ok_or(MetaError::ReplicasChanged)?;
         Ok((Arc::clone(found.topic), found.number, found.partition.clone()))
@@ -181,9 +181,9 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn limit_moves(&mut self, bytes_per_second: u64) -> Outcome {
-        if self.image.replica_recovery.move_bytes_per_second != bytes_per_second {
-            self.replica_recovery().move_bytes_per_second = bytes_per_second;
+    pub(super) fn limit_reassignments(&mut self, bytes_per_second: u64) -> Outcome {
+        if self.image.replica_recovery.reassignment_bytes_per_second != bytes_per_second {
+            self.replica_recovery().reassignment_bytes_per_second = bytes_per_second;
         }
         Outcome::Done
     }
@@ -205,7 +205,7 @@ impl ReplicaRecovery {
         w.list(&self.rulers, |w, (group, Ruler { replica, term })| {
             [group.0, replica.0, term.0].into_iter().for_each(|number| w.u64(number));
         });
-        w.u64(self.move_bytes_per_second);
+        w.u64(self.reassignment_bytes_per_second);
     }
 
     pub(crate) fn read(r: &mut Fields<'_>) -> Result<ReplicaRecovery, FieldError> {
@@ -215,7 +215,7 @@ impl ReplicaRecovery {
             Ok::<_, FieldError>((group, Ruler { replica, term: Term(r.u64()?) }))
         })?;
         let rulers = rulers.into_iter().collect();
-        Ok(ReplicaRecovery { standing_by, rulers, move_bytes_per_second: r.u64()? })
+        Ok(ReplicaRecovery { standing_by, rulers, reassignment_bytes_per_second: r.u64()? })
     }
 }
 
@@ -295,13 +295,13 @@ mod tests {
         assert_eq!(partition(&state, 0).replicas[1..], replicas[1..]);
         assert_ne!(partition(&state, 0).replicas[0], replicas[0]);
 
-        let (began, keep) = (partition(&state, 0).move_began(), Some(replicas[2].id));
+        let (began, keep) = (partition(&state, 0).reassignment_began(), Some(replicas[2].id));
         let partitions = vec![UncleanRecovery { group, began, keep, nodes: Vec::new() }; 2];
         let outcome = apply(&mut state, Command::RecoverPartitions { term: Term(99), partitions });
         assert_eq!(outcome, Ok(Outcome::Each(vec![Ok(()), Err(MetaError::ReplicasChanged)])));
         assert_eq!(state.image().ruler(group).map(|it| it.replica), keep);
-        let began = partition(&state, 0).move_began();
-        apply(&mut state, Command::FinishMove { group, began }).unwrap();
+        let began = partition(&state, 0).reassignment_began();
+        apply(&mut state, Command::FinishReassignment { group, began }).unwrap();
         assert_eq!(state.image().ruler(group), None);
     }
 

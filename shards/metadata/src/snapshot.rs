@@ -12,17 +12,17 @@
 //!   list<topic{id [16], name str, created_ms i64, configs version u64, list<config{str, str}>,
 //!        list<partition>}>                                                                       by name
 //!        partition: group u64, first term u64, list<replica{id u64, node i32}>, list<first voter u64>,
-//!                   option<move{began u64, from list<node i32>, to list<node i32>}>
+//!                   option<reassignment{began u64, from list<node i32>, to list<node i32>}>
 //!   list<{resource, list<config{str, str}>}>                                                     by resource
 //!   list<change>: users, ACLs and quotas (access/codec.rs)                  from version 3 on
 //!   format level u16                                                        from version 4 on
 //!   list<node i32 that stands by>, list<ruler{group u64, replica u64, term u64}>,
-//!   bytes per second of moves u64                                           from version 5 on
+//!   bytes per second of reassignments u64                                   from version 5 on
 //!   restore (restore.rs)                                                    in version 6
 //!   option<restore>, mark (backup_mark.rs)                                  in version 7
 //!   option<restore>, option<mark>, list<{name str, link}>, list<mirror> (links.rs)   from version 8 on
 //!   grants and maintenance (stops.rs)                                       from version 9 on
-//!   manual topics, cordoned nodes and recent moves (balancing.rs)           from version 10 on
+//!   manual topics, cordoned nodes and recent reassignments (balancing.rs)   from version 10 on
 //!   strictness and groups of users (policy.rs)                              from version 11 on
 //!   defaults for retention (retention.rs)                                   from version 12 on
 //!   topics with a provisional placement (provisional.rs)                    from version 13 on
@@ -47,7 +47,7 @@ use super::command::{
     write_assignment, write_endpoint, write_member, write_resource,
 };
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
-use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic};
+use super::image::{Broker, Configs, Image, Partition, Reassignment, Replica, Topic};
 use super::links::Links;
 use super::policy::{Policy, Protection};
 use super::provisional::{read_marks, write_marks};
@@ -236,10 +236,10 @@ fn write_partition(w: &mut Writer, partition: &Partition) {
         w.i32(replica.node.0);
     });
     w.list(&partition.first_voters, |w, id| w.u64(id.0));
-    w.option(partition.moving.as_ref(), |w, moving| {
-        w.u64(moving.began);
-        write_assignment(w, &moving.from);
-        write_assignment(w, &moving.to);
+    w.option(partition.reassignment.as_ref(), |w, reassignment| {
+        w.u64(reassignment.began);
+        write_assignment(w, &reassignment.from);
+        write_assignment(w, &reassignment.to);
     });
 }
 
@@ -358,12 +358,12 @@ fn read_partition(r: &mut Fields<'_>) -> Result<Partition, FieldError> {
         first_term: Term(r.u64()?),
         replicas: r.list(read_replica)?,
         first_voters: r.list(|r| r.u64().map(ReplicaId))?,
-        moving: r.option(read_moving)?,
+        reassignment: r.option(read_reassignment)?,
     })
 }
 
-fn read_moving(r: &mut Fields<'_>) -> Result<Move, FieldError> {
-    Ok(Move { began: r.u64()?, from: read_assignment(r)?, to: read_assignment(r)? })
+fn read_reassignment(r: &mut Fields<'_>) -> Result<Reassignment, FieldError> {
+    Ok(Reassignment { began: r.u64()?, from: read_assignment(r)?, to: read_assignment(r)? })
 }
 
 fn read_replica(r: &mut Fields<'_>) -> Result<Replica, FieldError> {

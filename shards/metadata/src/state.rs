@@ -19,7 +19,7 @@ use super::command::{
 use super::error::MetaError;
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId, REPLICAS_MAX};
 use super::image::{
-    Broker, Configs, Image, Member, Move, Partition, Replica, Topic, FEATURE_LEVEL,
+    Broker, Configs, Image, Member, Partition, Reassignment, Replica, Topic, FEATURE_LEVEL,
 };
 use super::shard_choice::{Chosen, ShardChoice};
 
@@ -132,10 +132,10 @@ impl State {
             Command::SetFeatureLevel { level } => self.set_feature_level(level),
             Command::ReserveEpochs { term } => Ok(self.reserve_epochs(term)),
             Command::AdmitNode { node, node_uuid } => self.admit(node, node_uuid),
-            Command::MoveReplicas { partitions } => {
-                Ok(each(partitions, |(group, to)| self.move_replicas(group, to)))
+            Command::ReassignPartitions { partitions } => {
+                Ok(each(partitions, |(group, to)| self.reassign_partition(group, to)))
             }
-            Command::FinishMove { group, began } => self.finish_move(group, began),
+            Command::FinishReassignment { group, began } => self.finish_reassignment(group, began),
             Command::Decommission { node, step } => self.decommission(node, step),
             Command::KeepOnly { node, term, empty } => self.keep_only(node, term, &empty),
             Command::ChangeAccess { changes } => Ok(self.change_access(changes, now_ms)),
@@ -148,7 +148,9 @@ impl State {
                 Ok(each(partitions, |recovery| self.recover_partition(recovery, term)))
             }
             Command::StandBy { node, node_uuid, step } => self.stand_by(node, node_uuid, step),
-            Command::LimitMoves { bytes_per_second } => Ok(self.limit_moves(bytes_per_second)),
+            Command::LimitReassignments { bytes_per_second } => {
+                Ok(self.limit_reassignments(bytes_per_second))
+            }
             Command::Restore { step } => self.take_restore_step(step),
             Command::MarkBackup { mark } => Ok(self.mark_backup(mark)),
             Command::Link { step } => self.take_link_step(step, now_ms),
@@ -302,11 +304,11 @@ impl State {
             lost.id = self.next_replica;
             self.next_replica.0 += 1;
         }
-        let (from, to) = match partition.moving.take() {
-            Some(moving) => (moving.from, moving.to),
+        let (from, to) = match partition.reassignment.take() {
+            Some(reassignment) => (reassignment.from, reassignment.to),
             None => (nodes.clone(), nodes),
         };
-        partition.moving = Some(Move { began: self.image.version + 1, from, to });
+        partition.reassignment = Some(Reassignment { began: self.image.version + 1, from, to });
     }
 
     fn create_topic(
@@ -422,7 +424,7 @@ impl State {
             let replicas: Vec<Replica> = replicas.collect();
             let first_voters = replicas.iter().map(|replica| replica.id).collect();
             let first_term = self.first_term;
-            Partition { group, first_term, replicas, first_voters, moving: None }
+            Partition { group, first_term, replicas, first_voters, reassignment: None }
         };
         assignments.iter().enumerate().map(place_one).collect()
     }
@@ -467,9 +469,9 @@ impl State {
         Ok(())
     }
 
-    /// Begins to move the replicas of a partition. A node that has one keeps it, also if an earlier move
+    /// Begins to move the replicas of a partition. A node that has one keeps it, also if an earlier reassignment
     /// was about to take it away.
-    pub(super) fn move_replicas(
+    pub(super) fn reassign_partition(
         &mut self,
         group: GroupId,
         to: Assignment,
@@ -478,10 +480,10 @@ impl State {
         let (topic, number) = (Arc::clone(found.topic), found.number);
         let mut partition = found.partition.clone();
         let now: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
-        if partition.moving.is_none() && to == now {
+        if partition.reassignment.is_none() && to == now {
             return Ok(());
         }
-        let from = partition.moving.take().map_or(now, |moving| moving.from);
+        let from = partition.reassignment.take().map_or(now, |reassignment| reassignment.from);
         let to = if to.is_empty() { from.clone() } else { to };
         self.check_assignments(&topic.name, std::slice::from_ref(&to))?;
         self.check_staying(to.iter().filter(|node| !partition.is_on(**node)))?;
@@ -491,19 +493,19 @@ impl State {
                 self.next_replica.0 += 1;
             }
         }
-        partition.moving = Some(Move { began: self.image.version + 1, from, to });
+        partition.reassignment = Some(Reassignment { began: self.image.version + 1, from, to });
         self.put_partition(topic, number, partition);
         Ok(())
     }
 
-    fn finish_move(&mut self, group: GroupId, began: u64) -> Result<Outcome, MetaError> {
+    fn finish_reassignment(&mut self, group: GroupId, began: u64) -> Result<Outcome, MetaError> {
         let found = self.image.partition_by_group(group).ok_or(MetaError::UnknownGroup(group))?;
         let (topic, number) = (Arc::clone(found.topic), found.number);
         let mut partition = found.partition.clone();
-        // Another move may have begun since the leader looked.
-        if partition.moving.as_ref().is_some_and(|moving| moving.began == began) {
+        // Another reassignment may have begun since the leader looked.
+        if partition.reassignment.as_ref().is_some_and(|reassignment| reassignment.began == began) {
             partition.replicas = partition.wanted();
-            partition.moving = None;
+            partition.reassignment = None;
             self.put_partition(topic, number, partition);
             self.forget_ruler(group);
         }

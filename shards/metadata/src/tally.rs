@@ -23,7 +23,7 @@ pub struct Tally {
     /// In how many of them it has the second replica, which leads when the leader fails.
     pub inherits: BTreeMap<(NodeId, NodeId), usize>,
     /// The partitions whose replicas move or are re-replicated.
-    pub moving: BTreeSet<GroupId>,
+    pub reassigning: BTreeSet<GroupId>,
 }
 
 impl Tally {
@@ -54,10 +54,10 @@ impl Tally {
         if let [leader, heir, ..] = nodes[..] {
             add(&mut self.inherits, (leader, heir), step);
         }
-        if step > 0 && partition.moving.is_some() {
-            self.moving.insert(partition.group);
+        if step > 0 && partition.reassignment.is_some() {
+            self.reassigning.insert(partition.group);
         } else {
-            self.moving.remove(&partition.group);
+            self.reassigning.remove(&partition.group);
         }
     }
 }

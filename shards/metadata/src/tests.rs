@@ -287,9 +287,9 @@ fn a_removed_node_leaves_places_for_its_successor() {
     // It may die as well before it has everything.
     one(&mut state, remove(3)).unwrap();
     let last = state.image().topic("three").unwrap().partitions[0].clone();
-    let began = last.moving.expect("it is not finished").began;
-    one(&mut state, Command::FinishMove { group: last.group, began }).unwrap();
-    assert_eq!(state.image().topic("three").unwrap().partitions[0].moving, None);
+    let began = last.reassignment.expect("it is not finished").began;
+    one(&mut state, Command::FinishReassignment { group: last.group, began }).unwrap();
+    assert_eq!(state.image().topic("three").unwrap().partitions[0].reassignment, None);
     one(&mut state, remove(2)).unwrap();
 }
 
@@ -304,7 +304,7 @@ fn a_node_stays_while_its_partitions_move() {
     let group = state.image().topic("a").unwrap().partitions[0].group;
     one(
         &mut state,
-        Command::MoveReplicas { partitions: vec![(group, vec![NodeId(2), NodeId(3)])] },
+        Command::ReassignPartitions { partitions: vec![(group, vec![NodeId(2), NodeId(3)])] },
     )
     .unwrap();
     let in_use = MetaError::BrokerInUse { node: NodeId(1), topic: "a".to_owned() };
@@ -346,7 +346,7 @@ fn a_decommissioning_node_gets_no_replicas_and_goes_without_any() {
     assert_eq!(State::restore(&state.snapshot()), Ok(state.clone()));
     let partition = |state: &State| state.image().topic("a").unwrap().partitions[0].clone();
     let group = partition(&state).group;
-    let go = Command::MoveReplicas { partitions: vec![(group, nodes(&[3, 2]))] };
+    let go = Command::ReassignPartitions { partitions: vec![(group, nodes(&[3, 2]))] };
     one(&mut state, go.clone()).unwrap();
     one(&mut state, decommission(1, DecommissionStep::Finish)).unwrap();
     assert!(state.image().broker(NodeId(1)).is_some(), "it still has a replica");
@@ -356,8 +356,8 @@ fn a_decommissioning_node_gets_no_replicas_and_goes_without_any() {
 
     one(&mut state, decommission(1, DecommissionStep::Begin)).unwrap();
     one(&mut state, go).unwrap();
-    let began = partition(&state).moving.unwrap().began;
-    one(&mut state, Command::FinishMove { group, began }).unwrap();
+    let began = partition(&state).reassignment.unwrap().began;
+    one(&mut state, Command::FinishReassignment { group, began }).unwrap();
     one(&mut state, decommission(1, DecommissionStep::Finish)).unwrap();
     assert_eq!((state.image().broker(NodeId(1)), state.image().decommissioning().len()), (None, 0));
 }
@@ -454,7 +454,7 @@ fn commands_have_fixed_bytes() {
 }
 
 /// A node that keeps its replica keeps its id; a node that gets one anew gets another id. A leader that reports
-/// the end of an older move changes nothing.
+/// the end of an older reassignment changes nothing.
 #[test]
 fn replicas_move_and_return_under_new_ids() {
     let mut state = State::new();
@@ -467,13 +467,17 @@ fn replicas_move_and_return_under_new_ids() {
         partition.replicas.iter().map(|it| (it.node.0, it.id.0 - (1 << 16))).collect::<Vec<_>>()
     };
     let start = |state: &mut State, to: &[i32]| {
-        one(state, Command::MoveReplicas { partitions: vec![(group, nodes(to))] })
+        one(state, Command::ReassignPartitions { partitions: vec![(group, nodes(to))] })
     };
     let began = |state: &State| {
-        state.image().topic("t").unwrap().partitions[0].moving.as_ref().map_or(0, |it| it.began)
+        state.image().topic("t").unwrap().partitions[0]
+            .reassignment
+            .as_ref()
+            .map_or(0, |it| it.began)
     };
-    let finish =
-        |state: &mut State, began| one(state, Command::FinishMove { group, began }).unwrap();
+    let finish = |state: &mut State, began| {
+        one(state, Command::FinishReassignment { group, began }).unwrap()
+    };
     start(&mut state, &[2, 1]).unwrap();
     let older = began(&state);
     assert_eq!(placed(&state), [(1, 0), (2, 1)]);
@@ -602,10 +606,12 @@ fn commands() -> impl Strategy<Value = Command> {
         (20..30i16).prop_map(|level| Command::SetFeatureLevel { level }),
         (0..40u64).prop_map(|term| Command::ReserveEpochs { term: Term(term) }),
         (1..5u64, prop::collection::vec(nodes(), 0..3)).prop_map(|(group, to)| {
-            Command::MoveReplicas { partitions: vec![(GroupId(group), to)] }
+            Command::ReassignPartitions { partitions: vec![(GroupId(group), to)] }
         }),
-        (1..5u64, 0..9u64)
-            .prop_map(|(group, began)| Command::FinishMove { group: GroupId(group), began }),
+        (1..5u64, 0..9u64).prop_map(|(group, began)| Command::FinishReassignment {
+            group: GroupId(group),
+            began
+        }),
         (nodes(), 0..3usize).prop_map(|(node, step)| {
             let step =
                 [DecommissionStep::Begin, DecommissionStep::Cancel, DecommissionStep::Finish][step];
@@ -669,7 +675,7 @@ fn changes_name_exactly_the_topics_that_differ() {
     one(&mut state, create(6, "e", 1)).unwrap();
     let group = old.topic("c").unwrap().partitions[1].group;
     let partitions = vec![(group, vec![NodeId(2), NodeId(1)])];
-    one(&mut state, Command::MoveReplicas { partitions }).unwrap();
+    one(&mut state, Command::ReassignPartitions { partitions }).unwrap();
     let new = state.image();
     let id = |topic: &Option<Arc<Topic>>| topic.as_ref().map_or(0, |it| it.id.0.as_u128());
     let changes = new.topics_changed_since(&old);
@@ -678,7 +684,7 @@ fn changes_name_exactly_the_topics_that_differ() {
     let tally = new.tally();
     assert_eq!(tally.replicas, [(NodeId(1), 8), (NodeId(2), 1)].into());
     assert_eq!(tally.follows, [((NodeId(2), NodeId(1)), 1)].into());
-    assert_eq!(tally.moving, [group].into());
+    assert_eq!(tally.reassigning, [group].into());
 }
 
 /// A restore of the topic with this name, or of the cluster.

@@ -178,7 +178,7 @@ fn is_empty(partition: &Partition, standings: &BTreeMap<NodeId, Standings>) -> b
     };
     let others =
         partition.replicas.iter().filter(|it| !standings.get(&it.node).is_some_and(has_nothing));
-    partition.moving.is_none() && others.count() < partition.needed_in_sync(0)
+    partition.reassignment.is_none() && others.count() < partition.needed_in_sync(0)
 }
 
 /// Lists the topics that exist both at the cluster snapshot and now, as far as they differ from the catalog.

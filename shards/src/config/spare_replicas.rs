@@ -97,8 +97,8 @@ pub(crate) fn is_spare(topic: &Topic, partition: &Partition, node: NodeId) -> bo
         [first, second, _] => node == *first || node == *second,
         all => all.contains(&node),
     };
-    match &partition.moving {
-        Some(moving) => !is_shown(&moving.from) && !is_shown(&moving.to),
+    match &partition.reassignment {
+        Some(reassignment) => !is_shown(&reassignment.from) && !is_shown(&reassignment.to),
         None => matches!(&partition.replicas[..], [_, _, last] if last.node == node),
     }
 }

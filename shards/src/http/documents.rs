@@ -105,16 +105,16 @@ documents! {
         under_replicated: usize,
     }
 
-    /// `GET /cluster/moves`. The list is limited and begins with moves that wait; totals include all.
-    struct Moves {
+    /// `GET /cluster/moves`. The list is limited and begins with reassignments that wait; totals include all.
+    struct Reassignments {
         partitions: usize,
         bytes: u64,
         bytes_left: u64,
         bytes_per_second_max: Option<u64>,
-        moves: Vec<Move>,
+        moves: Vec<ReassignmentProgress>,
     }
 
-    struct Move {
+    struct ReassignmentProgress {
         #[serde(flatten)]
         plan: Reassignment,
         bytes_left: u64,

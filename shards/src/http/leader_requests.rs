@@ -101,7 +101,7 @@ pub(crate) async fn return_leaders(broker: &Broker) -> Transfers {
     let image = broker.image();
     // A preferred replica that is still being filled takes over by itself.
     let rests = |led: &Led| {
-        image.partition_by_group(led.group).is_none_or(|it| it.partition.moving.is_none())
+        image.partition_by_group(led.group).is_none_or(|it| it.partition.reassignment.is_none())
     };
     let all = every_partition(broker, &image);
     carry_out(broker, all.into_iter().filter(rests).filter_map(to_first).collect(), false).await

@@ -3,11 +3,11 @@
 //! ```text
 //! replicas=true          all nodes are balanced, by count and bytes
 //! replication_factor=3   adds replicas until each partition has this number
-//! rate=BYTES             all moves together copy at most so much in a second, until they are done; 0 for no limit
+//! rate=BYTES             all reassignments together copy at most so much in a second, until they are done; 0 for no limit
 //! dry_run=true           only the plan
-//! action=cancel          the moves under way are taken back, except those of a removal
+//! action=cancel          the reassignments under way are taken back, except those of a removal
 //! ```
-//! The response comes when the leaders have moved, and the moves of replicas have begun. `GET /cluster/moves` shows how
+//! The response comes when the leaders have moved, and the reassignments of replicas have begun. `GET /cluster/moves` shows how
 //! far they are. Any shard.
 
 use std::collections::BTreeMap;
@@ -24,8 +24,8 @@ use serde_json::json;
 use super::documents::{Cancellation, Reassignment, Rebalance, Transfers};
 use super::{json, leader_requests, parameters};
 use crate::cluster::balancer::ExcludedTopics;
-use crate::cluster::membership::budget::Moves;
-use crate::cluster::membership::{pace, standing_by, MOVED_PARTITIONS_MAX};
+use crate::cluster::membership::budget::Reassignments;
+use crate::cluster::membership::{pace, standing_by, REASSIGNED_PARTITIONS_MAX};
 use crate::cluster::placement::planner::{self, Facts, Goal, Load, Pace};
 use crate::cluster::placement::Budget;
 use crate::config::spare_replicas::{unmarking, SHOWN_REPLICAS};
@@ -82,13 +82,13 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpResponse, SubmitErro
     });
     let (planned, loads) =
         planning.await.map_err(|error| SubmitError::Unavailable(error.to_string()))?;
-    let moves: Moves = match planned {
-        Ok(planned) => planned.moves.into_iter().map(|it| (it.group, it.to)).collect(),
+    let reassignments: Reassignments = match planned {
+        Ok(planned) => planned.reassignments.into_iter().map(|it| (it.group, it.to)).collect(),
         Err(error) => return Ok(HttpResponse::text(409, format!("{error}{hint}\n"))),
     };
     let replicas =
-        moves.iter().filter_map(|it| Some(describe(&image, &loads, it)?.into())).collect();
-    let moved = moves.iter().filter_map(|(group, _)| image.partition_by_group(*group));
+        reassignments.iter().filter_map(|it| Some(describe(&image, &loads, it)?.into())).collect();
+    let moved = reassignments.iter().filter_map(|(group, _)| image.partition_by_group(*group));
     let topics = BTreeMap::from_iter(moved.map(|it| (&it.topic.name, &**it.topic)));
     let excluded_from_balancer = ExcludedTopics::among(&image, topics.into_values());
     let mut leaders = Transfers::default();
@@ -100,12 +100,12 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpResponse, SubmitErro
         // The controller needs a few seconds to lift the limit of reassignments that have ended.
         if let Some(bytes_per_second) = asked.rate.or(pace::is_unused(&broker.image()).then_some(0))
         {
-            broker.submit(Command::LimitMoves { bytes_per_second }).await?;
+            broker.submit(Command::LimitReassignments { bytes_per_second }).await?;
         }
         if let Some(replicas) = asked.replicas {
-            confirm_factor(broker, &image, &moves, replicas).await?;
+            confirm_factor(broker, &image, &reassignments, replicas).await?;
         }
-        submit(broker, &moves).await?;
+        submit(broker, &reassignments).await?;
         if asked.replicas > Some(SHOWN_REPLICAS) {
             while let Some(command) = unmarking(broker.image().topics().map(|topic| &**topic)) {
                 broker.submit_for(Origin::Request, command).await?;
@@ -120,16 +120,17 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpResponse, SubmitErro
 async fn confirm_factor(
     broker: &Broker,
     image: &Image,
-    moves: &Moves,
+    reassignments: &Reassignments,
     replicas: usize,
 ) -> Result<(), SubmitError> {
     let is_owed_more = |topic: &TopicId| {
         image.provisional().get(topic).is_some_and(|mark| usize::from(mark.replicas) > replicas)
     };
-    let moved = moves.iter().filter_map(|(group, _)| Some(image.partition_by_group(*group)?.topic));
+    let moved =
+        reassignments.iter().filter_map(|(group, _)| Some(image.partition_by_group(*group)?.topic));
     let moved = moved.filter(|topic| is_owed_more(&topic.id));
     let topics = BTreeMap::from_iter(moved.map(|it| (it.id, it.partitions.len() as u32)));
-    for some in Vec::from_iter(topics).chunks(MOVED_PARTITIONS_MAX) {
+    for some in Vec::from_iter(topics).chunks(REASSIGNED_PARTITIONS_MAX) {
         let step = BalanceStep::Confirm { topics: some.to_vec() };
         broker.submit(Command::Balance(step)).await?;
     }
@@ -169,16 +170,17 @@ async fn cancel(broker: &Broker) -> Result<HttpResponse, SubmitError> {
         image.topics().flat_map(|topic| &topic.partitions).filter(|it| pace::changes_nodes(it));
     let free = partitions
         .filter(|it| !it.replicas.iter().any(|replica| image.is_decommissioning(replica.node)));
-    let moves: Moves = free.map(|partition| (partition.group, Vec::new())).collect();
-    Ok(json(200, &json!(Cancellation { cancelled: submit(broker, &moves).await? })))
+    let reassignments: Reassignments =
+        free.map(|partition| (partition.group, Vec::new())).collect();
+    Ok(json(200, &json!(Cancellation { cancelled: submit(broker, &reassignments).await? })))
 }
 
-/// Returns how many of the moves the metadata have taken. A topic may have been deleted meanwhile.
-async fn submit(broker: &Broker, moves: &Moves) -> Result<usize, SubmitError> {
+/// Returns how many of the reassignments the metadata have taken. A topic may have been deleted meanwhile.
+async fn submit(broker: &Broker, reassignments: &Reassignments) -> Result<usize, SubmitError> {
     let mut taken = 0;
-    for some in moves.chunks(MOVED_PARTITIONS_MAX) {
+    for some in reassignments.chunks(REASSIGNED_PARTITIONS_MAX) {
         if let Outcome::Each(results) =
-            broker.submit(Command::MoveReplicas { partitions: some.to_vec() }).await?
+            broker.submit(Command::ReassignPartitions { partitions: some.to_vec() }).await?
         {
             taken += results.iter().flatten().count();
         }

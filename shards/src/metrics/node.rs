@@ -33,7 +33,7 @@ pub(crate) struct Node {
     voters: Vec<bool>,
     stands_by: bool,
     topics: usize,
-    moving: usize,
+    reassigning: usize,
     in_too_few_racks: usize,
     distances: Distances,
     format_level: u16,
@@ -64,7 +64,7 @@ impl Node {
             voters: voters.into_iter().map(|node| broker.nodes().is_alive(node)).collect(),
             stands_by: broker.image().stands_by(broker.node_id()),
             topics: broker.image().topics().len(),
-            moving: broker.image().tally().moving.len(),
+            reassigning: broker.image().tally().reassigning.len(),
             in_too_few_racks: racks::concentrated(&broker.image()).count(),
             distances: Distances::gather(broker),
             format_level: broker.image().format_level(),
@@ -95,7 +95,7 @@ impl Node {
         gauge("chronik_voters_reachable", "Reachable voters in the metadata quorum.", reachable);
         gauge("chronik_topics", "Number of topics, including internal topics.", self.topics as f64);
         let help = "Partitions in the cluster that are being reassigned or re-replicated.";
-        gauge("chronik_partitions_moving", help, self.moving as f64);
+        gauge("chronik_partitions_moving", help, self.reassigning as f64);
         let help = "Partitions in the cluster whose replicas could span more racks, or have a \
                     majority in one rack although three or more racks are available.";
         gauge("chronik_partitions_in_too_few_racks", help, self.in_too_few_racks as f64);

@@ -227,7 +227,7 @@ fn transactions_respond_in_json() {
 }
 
 #[test]
-fn a_single_node_checks_a_move() {
+fn a_single_node_checks_a_reassignment() {
     on_both(|subject| {
         subject.run(&words("topic create t -p 2"));
         let node = &json_of(subject, "topic describe t")["topics"][0]["partitions"][0]["leader"];
@@ -247,7 +247,7 @@ fn a_single_node_checks_a_move() {
 }
 
 #[test]
-fn a_partition_moves_between_nodes_and_a_move_is_cancelled() {
+fn a_partition_moves_between_nodes_and_a_reassignment_is_cancelled() {
     let mut cluster = Cluster::start();
     let address = cluster.address(1);
     let attempt = |line: &str| run(&words(&format!("{line} --output json -b {address}")));

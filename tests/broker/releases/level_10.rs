@@ -29,7 +29,7 @@ const THROTTLE: &str = "auto.balance.bytes.per.second";
 const SECOND: &str = "/proc/self/cwd/second";
 
 #[test]
-fn a_grant_cordons_and_a_move_of_the_balancer_open_intact_and_go_on() {
+fn a_grant_cordons_and_a_reassignment_of_the_balancer_open_intact_and_go_on() {
     for release in releases().iter().filter(|release| has_grants(release)) {
         for name in endings().map(|ending| format!("level-10-{ending}")) {
             let setup = Setup::of(release);
@@ -45,7 +45,7 @@ fn a_grant_cordons_and_a_move_of_the_balancer_open_intact_and_go_on() {
             assert_eq!(marked_nodes(&nodes), json!([[2], [2], [3]]));
             open(&mut cluster, 2);
             cluster.wait_for(&[2]);
-            finish_move(&cluster);
+            finish_reassignment(&cluster);
             eventually("the grant ends", || marked_nodes(&nodes) == json!([[], [2], [3]]));
             eventually("node 2 is resumed", || {
                 cluster_command(&nodes.address(), &["resume", "2"]).0
@@ -56,10 +56,10 @@ fn a_grant_cordons_and_a_move_of_the_balancer_open_intact_and_go_on() {
     }
 }
 
-fn finish_move(cluster: &Cluster) {
+fn finish_reassignment(cluster: &Cluster) {
     let nodes = Nodes::of_cluster(cluster);
-    let partition = running_moves(&nodes)[0]["partition"].as_i64().unwrap() as i32;
-    // The move continues, and no other begins.
+    let partition = running_reassignments(&nodes)[0]["partition"].as_i64().unwrap() as i32;
+    // The reassignment continues, and no other begins.
     alter(&nodes, 4, "", "auto.balance.enable", "false");
     alter(&nodes, 4, "", THROTTLE, "1000000000");
     eventually("the replica has moved", || {
@@ -78,8 +78,9 @@ fn assert_pinned_topic_stays(nodes: &Nodes) {
         plan = said.parse().unwrap_or_default();
         plan["state"] == "moving"
     });
-    let moves = |topic| plan["moves"].as_array().unwrap().iter().any(|it| it["topic"] == topic);
-    assert!(moves(MOVED) && !moves(PINNED), "{plan}");
+    let is_reassigned =
+        |topic| plan["moves"].as_array().unwrap().iter().any(|it| it["topic"] == topic);
+    assert!(is_reassigned(MOVED) && !is_reassigned(PINNED), "{plan}");
 }
 
 fn assert_cordoned_directory_stays_empty(cluster: &mut Cluster) {
@@ -109,7 +110,7 @@ pub fn record(release: &str, program: &Path, ending: &str) {
     store_imbalance(&nodes);
     alter(&nodes, 4, "", THROTTLE, "1024");
     alter(&nodes, 4, "", "auto.balance.enable", "true");
-    eventually("a move has begun", || !running_moves(&nodes).is_empty());
+    eventually("a move has begun", || !running_reassignments(&nodes).is_empty());
     eventually("node 2 may stop", || {
         cluster_command(&nodes.address(), &["allow-stop", "2", "--maintenance"]).0
     });
@@ -120,7 +121,7 @@ pub fn record(release: &str, program: &Path, ending: &str) {
         workload::snapshot_metadata(&nodes);
     }
     assert_eq!(marked_nodes(&nodes), json!([[2], [2], [3]]));
-    assert_eq!(running_moves(&nodes)[0]["to"], json!([2]));
+    assert_eq!(running_reassignments(&nodes)[0]["to"], json!([2]));
     recording::store(release, &name, &describe(&nodes));
     [1, 3].into_iter().for_each(|node| recording::end(cluster.node(node), ending));
     (1..=3)
@@ -169,7 +170,7 @@ fn begin(cluster: &mut Cluster, node: usize, host: Host, dir: TempDir, setup: &S
 
 fn describe(nodes: &Nodes) -> String {
     let mut text = contents::of(nodes, false);
-    for found in running_moves(nodes) {
+    for found in running_reassignments(nodes) {
         let [topic, partition, from, to] =
             ["topic", "partition", "from", "to"].map(|it| &found[it]);
         text += &format!("move {topic} {partition} {from} {to}\n");
@@ -177,7 +178,7 @@ fn describe(nodes: &Nodes) -> String {
     text
 }
 
-fn running_moves(nodes: &Nodes) -> Vec<Value> {
+fn running_reassignments(nodes: &Nodes) -> Vec<Value> {
     json(nodes.0[0], "/cluster/balancer")["moves"].as_array().cloned().unwrap_or_default()
 }
 

@@ -221,7 +221,7 @@ fn a_reassignment_copies_its_topic_once() {
     let old = state.image();
     let partitions = old.newest_partitions().map(|partition| (partition.group, vec![NodeId(2)]));
     let [before, _] = OWN.get();
-    state.apply(Command::MoveReplicas { partitions: partitions.collect() }, 0).unwrap();
+    state.apply(Command::ReassignPartitions { partitions: partitions.collect() }, 0).unwrap();
     assert!(OWN.get()[0] - before < 50_000);
-    assert_eq!((old.tally().moving.len(), state.image().tally().moving.len()), (0, 1000));
+    assert_eq!((old.tally().reassigning.len(), state.image().tally().reassigning.len()), (0, 1000));
 }

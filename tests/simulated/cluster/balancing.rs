@@ -72,8 +72,8 @@ fn a_manual_topic_moves_only_when_it_is_released_and_then_at_the_set_rate() {
     // The first step copies 8 MB.
     cluster.sim.run_for(12 * SECOND);
     cluster.ask(async |client| {
-        let moves = client.request(1, "GET", "/cluster/moves").await;
-        assert!(!moves.contains(r#""partitions":0"#), "{moves}");
+        let reassignments = client.request(1, "GET", "/cluster/moves").await;
+        assert!(!reassignments.contains(r#""partitions":0"#), "{reassignments}");
         assert_eq!(replicas_on(&client, TOPIC, 4).await, 2);
         client.shows(3, "/cluster/balancer", r#""state":"balanced""#).await;
         assert_eq!(replicas_on(&client, TOPIC, 4).await, 3);
@@ -102,7 +102,7 @@ fn a_cordoned_node_keeps_its_replicas_and_gets_no_others() {
 }
 
 #[test]
-fn a_slow_move_holds_up_neither_a_restart_nor_a_repair() {
+fn a_slow_reassignment_holds_up_neither_a_restart_nor_a_repair() {
     let cluster = cluster(1, 4);
     cluster.ask(async |client| {
         for (partition, leader) in client.leaders(1, TOPIC).await.into_iter().enumerate() {

@@ -214,7 +214,7 @@ impl ClusterClient {
         assert_eq!(response.responses[0].partitions[0].error_code, 0);
     }
 
-    /// The same at a node that may not be able to; says whether the move has begun.
+    /// The same at a node that may not be able to; says whether the reassignment has begun.
     pub async fn try_assign(
         &self,
         asked: usize,

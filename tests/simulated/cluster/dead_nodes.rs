@@ -93,7 +93,7 @@ fn partitions_stay_writable_when_two_of_seven_nodes_die_in_turn() {
 }
 
 #[test]
-fn nothing_moves_while_two_nodes_are_away_and_a_node_can_return_during_its_moves() {
+fn nothing_moves_while_two_nodes_are_away_and_a_node_can_return_during_its_reassignments() {
     let cluster = cluster(1, 5);
     let before = cluster.ask(async |client| client.assignments(1).await);
     [4, 5].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));

@@ -60,7 +60,7 @@ fn stored(cluster: &Cluster, node: usize) -> String {
 }
 
 #[test]
-fn a_move_copies_the_batches_of_the_disk() {
+fn a_reassignment_copies_the_batches_of_the_disk() {
     // After the wait, the batches are in a segment.
     for (place, wait) in PLACES.into_iter().zip([0, 7, 7]).chain([(100, 0)]) {
         let cluster = cluster(&[1]);

@@ -27,7 +27,7 @@ impl ClusterClient {
         response
     }
 
-    async fn until_nothing_moves(&self) {
+    async fn until_reassignments_end(&self) {
         self.shows(1, "/cluster/moves", r#""partitions":0"#).await;
     }
 }
@@ -67,7 +67,7 @@ fn a_broker_that_has_stood_alone_becomes_one_of_three() {
             client.voters(1, 3).await;
             client.rebalance("replication_factor=3").await;
             client.in_sync(1, OFFSETS, &[1, 2, 3]).await;
-            client.until_nothing_moves().await;
+            client.until_reassignments_end().await;
         });
         cluster.crash(1, CrashKind::Kill);
         cluster.client(|client| async move {
@@ -157,13 +157,13 @@ fn a_rebalance_shows_its_plan_obeys_its_rate_and_can_be_cancelled() {
         client.rebalance("rate=1000").await;
         client.shard.sleep(5 * SECOND).await;
         assert!(client.rebalance("action=cancel").await.contains(r#""cancelled":3"#));
-        client.until_nothing_moves().await;
+        client.until_reassignments_end().await;
         assert_eq!(client.replicas_on(4).await, 0);
     });
     cluster.client(|client| async move {
         let began = client.shard.now();
         client.rebalance("rate=200000").await;
-        client.until_nothing_moves().await;
+        client.until_reassignments_end().await;
         let took = client.shard.now().saturating_since(began);
         assert!((12 * SECOND..25 * SECOND).contains(&took), "3 MB in {took:?} of simulated time");
         assert_eq!(client.replicas_on(4).await, 3);
@@ -178,10 +178,10 @@ fn a_rebalance_does_not_inherit_the_rate_of_one_that_has_ended() {
         client.leaders(1, "spread").await;
         client.shard.sleep(2 * SECOND).await;
         client.rebalance("rate=1000").await;
-        client.until_nothing_moves().await;
+        client.until_reassignments_end().await;
         client.rebalance("replication_factor=4").await;
-        let moves = client.request(1, "GET", "/cluster/moves").await;
-        assert!(moves.contains(r#""bytes_per_second_max":null"#), "{moves}");
+        let reassignments = client.request(1, "GET", "/cluster/moves").await;
+        assert!(reassignments.contains(r#""bytes_per_second_max":null"#), "{reassignments}");
     });
 }
 
@@ -236,7 +236,7 @@ fn a_removed_pod_stands_by_until_it_gets_replicas_or_goes_away() {
             assert!(voting.is_err(), "it has no vote");
             client.rebalance("").await;
             client.voters(1, 4).await;
-            client.until_nothing_moves().await;
+            client.until_reassignments_end().await;
             assert_eq!(client.replicas_on(4).await, 3);
         });
         remove_and_return(2);

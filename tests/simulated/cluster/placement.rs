@@ -10,7 +10,7 @@ use crate::cluster::ground::{options, Cluster};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MIB: u64 = 1 << 20;
-const NO_MOVES: &str = r#""partitions":0"#;
+const NO_REASSIGNMENTS: &str = r#""partitions":0"#;
 
 /// Four nodes and four partitions of 2 MB. Each node lacks one of them, and has this much space above its reserve.
 fn with_spare(spare_bytes: [u64; 4]) -> Cluster {
@@ -89,7 +89,7 @@ fn an_operators_reassignment_that_does_not_fit_is_cancelled() {
         let partitions = client.partitions(1, TOPIC).await;
         let lacking = partitions.iter().find(|it| it.replica_nodes.iter().all(|it| it.0 != 4));
         client.assign(1, TOPIC, lacking.expect("a partition").partition_index, &[1, 2, 4]).await;
-        client.shows(1, "/cluster/moves", NO_MOVES).await;
+        client.shows(1, "/cluster/moves", NO_REASSIGNMENTS).await;
         client.shows(4, "/health", r#""problems":[]"#).await;
     });
     assert_eq!(replicas_by_node(&cluster, TOPIC), [3; 4]);

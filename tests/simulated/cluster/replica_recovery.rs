@@ -261,7 +261,7 @@ fn a_corrupt_replica_stays_if_the_other_one_only_seems_intact() {
 }
 
 #[test]
-fn an_unclean_election_does_not_take_the_empty_target_of_a_move() {
+fn an_unclean_election_does_not_take_the_empty_target_of_a_reassignment() {
     let cluster = with_partition(10, 3, &[3], |_| {});
     cluster.stop(3);
     cluster.client(|client| async move {

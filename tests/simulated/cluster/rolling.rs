@@ -1,4 +1,4 @@
-//! An upgrade while replicas move: every node stops in order and starts again, one after the other. Moves go on
+//! An upgrade while replicas move: every node stops in order and starts again, one after the other. Reassignments go on
 //! where they were, and no partition refuses records for long.
 
 use std::cell::RefCell;
@@ -17,15 +17,15 @@ use crate::seeds::for_seeds;
 const NODES: usize = 4;
 const PARTITIONS: usize = 20;
 /// Of each partition; all together 200.
-const MOVES: usize = 10;
+const REASSIGNMENTS: usize = 10;
 const GAP_MAX: Duration = Duration::from_secs(2);
 
 /// For each partition: when it has taken a record last, and the longest time without one.
 type Gaps = Rc<RefCell<Vec<(Instant, Duration)>>>;
 
-/// The replicas after a number of moves; each differs from the one before in one node at least.
-fn replicas(partition: usize, moves: usize) -> Vec<i32> {
-    (0..3).map(|place| 1 + ((partition + moves + place) % NODES) as i32).collect()
+/// The replicas after a number of reassignments; each differs from the one before in one node at least.
+fn replicas(partition: usize, reassignments: usize) -> Vec<i32> {
+    (0..3).map(|place| 1 + ((partition + reassignments + place) % NODES) as i32).collect()
 }
 
 async fn probe(client: ClusterClient, gaps: Gaps) {
@@ -54,11 +54,11 @@ async fn probe(client: ClusterClient, gaps: Gaps) {
     }
 }
 
-/// Asks for these rounds of moves, one after the other, without waiting for the last one.
-async fn move_all(client: ClusterClient, rounds: RangeInclusive<usize>) {
-    for moves in rounds {
+/// Asks for these rounds of reassignments, one after the other, without waiting for the last one.
+async fn reassign_all(client: ClusterClient, rounds: RangeInclusive<usize>) {
+    for reassignments in rounds {
         for partition in 0..PARTITIONS {
-            let nodes = replicas(partition, moves);
+            let nodes = replicas(partition, reassignments);
             while !client.try_assign(client.any_node(), "moving", partition as i32, &nodes).await {
                 client.shard.sleep(Duration::from_millis(50)).await;
             }
@@ -82,24 +82,26 @@ fn nodes_restart_in_turn_while_replicas_move() {
         cluster.begin_client(move |client| probe(client, probed.clone()));
         for node in 1..=NODES {
             cluster.sim.run_for(Duration::from_secs(2));
-            let rounds = (node - 1) * MOVES / NODES + 1..=node * MOVES / NODES;
-            let moved = cluster.begin_client(move |client| move_all(client, rounds.clone()));
+            let rounds = (node - 1) * REASSIGNMENTS / NODES + 1..=node * REASSIGNMENTS / NODES;
+            let moved = cluster.begin_client(move |client| reassign_all(client, rounds.clone()));
             let asked = node % NODES + 1;
             // The node stops and starts again while partitions are moving.
             cluster.client(move |client| async move {
-                client.moves_under_way(asked, PARTITIONS / 4).await
+                client.reassignments_under_way(asked, PARTITIONS / 4).await
             });
             let began = cluster.sim.now();
             cluster.stop(node);
             println!("node {node} has stopped in {:?}", cluster.sim.now() - began);
-            // Only the moves to that node are sure to wait for it.
-            cluster.client(move |client| async move { client.moves_under_way(asked, 1).await });
+            // Only the reassignments to that node are sure to wait for it.
+            cluster.client(
+                move |client| async move { client.reassignments_under_way(asked, 1).await },
+            );
             cluster.revive(node);
             assert!(cluster.sim.run_until(|_| moved.get(), LIMIT), "moves are refused");
         }
         cluster.client(|client| async move {
             for partition in 0..PARTITIONS {
-                let nodes = replicas(partition, MOVES);
+                let nodes = replicas(partition, REASSIGNMENTS);
                 client.arrived("moving", partition, &nodes).await;
             }
         });
@@ -114,8 +116,8 @@ fn nodes_restart_in_turn_while_replicas_move() {
 }
 
 impl ClusterClient {
-    /// Waits until a node lists moves of at least this many partitions.
-    async fn moves_under_way(&self, asked: usize, least: usize) {
+    /// Waits until a node lists reassignments of at least this many partitions.
+    async fn reassignments_under_way(&self, asked: usize, least: usize) {
         let request = ListPartitionReassignmentsRequest::default().with_topics(None);
         loop {
             let topics = self.call(asked, &request, 0).await.topics;
@@ -126,7 +128,7 @@ impl ClusterClient {
         }
     }
 
-    /// Waits until a partition has exactly these replicas, all in sync, and no move is under way.
+    /// Waits until a partition has exactly these replicas, all in sync, and no reassignment is under way.
     async fn arrived(&self, topic: &str, partition: usize, nodes: &[i32]) {
         loop {
             let shown = self.partitions(self.any_node(), topic).await;

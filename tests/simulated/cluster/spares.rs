@@ -27,10 +27,10 @@ fn cluster(seed: u64, nodes: usize) -> Cluster {
 
 /// The replicas that Metadata shows, once no reassignment is under way.
 async fn assignments(client: &ClusterClient) -> Vec<Vec<i32>> {
-    let moves = ListPartitionReassignmentsRequest::default().with_topics(None);
+    let reassignments = ListPartitionReassignmentsRequest::default().with_topics(None);
     loop {
         client.shard.sleep(Duration::from_secs(3)).await;
-        if client.call(1, &moves, 0).await.topics.is_empty() {
+        if client.call(1, &reassignments, 0).await.topics.is_empty() {
             // A spare may still lead.
             client.shard.sleep(Duration::from_secs(12)).await;
             let partitions = client.partitions(1, "spread").await.into_iter();

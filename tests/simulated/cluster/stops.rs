@@ -150,7 +150,7 @@ fn a_leader_may_not_stop_while_its_followers_do_not_reach_each_other() {
 }
 
 #[test]
-fn a_move_keeps_the_voter_that_a_grant_makes_necessary() {
+fn a_reassignment_keeps_the_voter_that_a_grant_makes_necessary() {
     let cluster = with_one_partition_on_node_3();
     cluster.crash(3, CrashKind::Kill);
     cluster.sim.run_for(8 * SECOND);
@@ -164,7 +164,7 @@ fn a_move_keeps_the_voter_that_a_grant_makes_necessary() {
 }
 
 #[test]
-fn a_move_that_the_stop_does_not_concern_goes_on_under_its_leaders_grant() {
+fn a_reassignment_that_the_stop_does_not_concern_goes_on_under_its_leaders_grant() {
     let cluster = with_one_partition_on_node_3();
     expect(&cluster, 1, "allow-stop?node=1", 200, "600000");
     cluster.ask(async |client| {

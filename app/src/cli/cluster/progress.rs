@@ -15,7 +15,7 @@ use crate::cli::progress;
 
 /// Before the first plain line, and between two.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
-/// Moves that wait and are named.
+/// Reassignments that wait and are named.
 const NAMED_MAX: usize = 5;
 
 /// The response of the first broker that gives one.
@@ -23,18 +23,20 @@ pub(crate) async fn ask(
     shard: &Shard,
     brokers: &[String],
     query: &str,
-) -> Option<Verbatim<documents::Moves>> {
+) -> Option<Verbatim<documents::Reassignments>> {
     for broker in brokers {
-        if let Some(moves) = http::read(shard, broker, &format!("/cluster/moves{query}")).await {
-            return Some(moves);
+        if let Some(reassignments) =
+            http::read(shard, broker, &format!("/cluster/moves{query}")).await
+        {
+            return Some(reassignments);
         }
     }
     None
 }
 
-/// The moves that wait, a line for each.
-pub(crate) fn waiting(moves: &documents::Moves) -> String {
-    let lines = moves.moves.iter().filter_map(|it| {
+/// The reassignments that wait, a line for each.
+pub(crate) fn waiting(reassignments: &documents::Reassignments) -> String {
+    let lines = reassignments.moves.iter().filter_map(|it| {
         let (topic, reason) = (plain(&it.plan.topic), plain(it.waits_for.as_ref()?));
         Some(format!("  partition {} of topic {topic} waits for {reason}\n", it.plan.partition))
     });
@@ -49,25 +51,25 @@ pub(crate) fn bytes(count: u64) -> String {
     }
 }
 
-/// Follows the moves through the responses of [`ask`].
+/// Follows the reassignments through the responses of [`ask`].
 #[derive(Default)]
-pub(crate) struct Moves {
+pub(crate) struct ReassignmentBar {
     /// The most bytes that were left.
     all_bytes: u64,
     waiting: String,
     meter: Meter,
 }
 
-impl Moves {
-    pub(crate) fn show(&mut self, moves: &documents::Moves, now: Instant) {
-        let left = moves.bytes_left;
+impl ReassignmentBar {
+    pub(crate) fn show(&mut self, reassignments: &documents::Reassignments, now: Instant) {
+        let left = reassignments.bytes_left;
         self.all_bytes = self.all_bytes.max(left);
-        let waiting = waiting(moves);
+        let waiting = waiting(reassignments);
         if waiting != self.waiting {
             waiting.lines().for_each(note);
             self.waiting = waiting;
         }
-        self.meter.copied(self.all_bytes - left, self.all_bytes, moves.partitions, now);
+        self.meter.copied(self.all_bytes - left, self.all_bytes, reassignments.partitions, now);
     }
 }
 

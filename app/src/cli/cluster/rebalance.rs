@@ -1,6 +1,6 @@
 //! `chronik-server cluster rebalance`: leaders return to their places, and nodes get their share of the replicas.
 //!
-//! A broker makes the plan and begins it (`POST /admin/rebalance`), and the moves go on if this command ends. Column
+//! A broker makes the plan and begins it (`POST /admin/rebalance`), and the reassignments go on if this command ends. Column
 //! names are an interface.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use rt::Shard;
 use serde_json::json;
 use shards::http::documents::{Cancellation, Reassignment, Rebalance, Verbatim};
 
-use super::progress::{self, Moves};
+use super::progress::{self, ReassignmentBar};
 use super::{balancer, leaders};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
@@ -24,7 +24,7 @@ use crate::input::amounts::{self, Unreadable};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The progress is given up when no broker has shown it for so long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Moves that are named while they begin; a dry run names all.
+/// Reassignments that are named while they begin; a dry run names all.
 const NAMED_MAX: usize = 20;
 const CANCELLED: &str =
     "another command has cancelled the move, or the controller has for lack of disk space";
@@ -133,13 +133,13 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             false => Ok(End::NotAwaited),
         };
         let end = match (end, factor) {
-            (Ok(End::Moved), Some(factor)) => {
-                check_factor(&shard, &bootstrap, factor, replicas).await.map(|()| End::Moved)
+            (Ok(End::Reassigned), Some(factor)) => {
+                check_factor(&shard, &bootstrap, factor, replicas).await.map(|()| End::Reassigned)
             }
             (end, _) => end,
         };
-        let text = if end == Ok(End::Moved) { "no replica moves any more\n" } else { "" };
-        show(text, matches!(end, Ok(End::Moved | End::NothingMoved)));
+        let text = if end == Ok(End::Reassigned) { "no replica moves any more\n" } else { "" };
+        show(text, matches!(end, Ok(End::Reassigned | End::NothingReassigned)));
         end.and(failure.map_or(Ok(()), Err))
     })
 }
@@ -204,28 +204,29 @@ fn plan(
     )
 }
 
-/// Why the command no longer follows the moves.
+/// Why the command no longer follows the reassignments.
 #[derive(PartialEq, Eq)]
 enum End {
-    Moved,
-    NothingMoved,
+    Reassigned,
+    NothingReassigned,
     NotAwaited,
 }
 
-/// Shows the progress until nothing moves. Unless it `has_begun` moves itself, it does not stay for those that wait.
+/// Shows the progress until nothing moves. Unless it `has_begun` reassignments itself, it does not stay for those that wait.
 async fn follow(shard: &Shard, bootstrap: &str, has_begun: bool) -> Result<End, Failure> {
     let brokers: Vec<String> = bootstrap.split(',').map(str::to_owned).collect();
-    let (mut heard_at, mut has_shown, mut bar) = (shard.now(), has_begun, Moves::default());
+    let (mut heard_at, mut has_shown, mut bar) =
+        (shard.now(), has_begun, ReassignmentBar::default());
     while shard.now().saturating_since(heard_at) < SILENCE_MAX {
         match progress::ask(shard, &brokers, "").await {
             None if !has_shown => return Ok(End::NotAwaited),
             None => {}
-            Some(moves) if moves.partitions == 0 => {
-                return Ok(if has_shown { End::Moved } else { End::NothingMoved });
+            Some(reassignments) if reassignments.partitions == 0 => {
+                return Ok(if has_shown { End::Reassigned } else { End::NothingReassigned });
             }
-            Some(moves) => {
-                bar.show(&moves, shard.now());
-                if !has_begun && !progress::waiting(&moves).is_empty() {
+            Some(reassignments) => {
+                bar.show(&reassignments, shard.now());
+                if !has_begun && !progress::waiting(&reassignments).is_empty() {
                     return Ok(End::NotAwaited);
                 }
                 (heard_at, has_shown) = (shard.now(), true);

@@ -10,7 +10,7 @@ use rt::Shard;
 use serde_json::json;
 use shards::http::documents::{ClusterStatus, DecommissionProgress, Replacement};
 
-use super::progress::{self as moves, Moves};
+use super::progress::{self as reassignments, ReassignmentBar};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
 use crate::cli::output::plain;
@@ -157,7 +157,7 @@ async fn ask(shard: &Shard, witnesses: &[String], node: u32) -> Result<Progress,
 
 /// Shows the progress until the node has left or stays.
 async fn follow(shard: &Shard, witnesses: &[String], node: u32, format: Format) -> Outcome {
-    let (mut shown, mut bar) = (String::new(), Moves::default());
+    let (mut shown, mut bar) = (String::new(), ReassignmentBar::default());
     loop {
         match ask(shard, witnesses, node).await {
             Err(failure) => return Outcome::Unseen(failure),
@@ -169,9 +169,9 @@ async fn follow(shard: &Shard, witnesses: &[String], node: u32, format: Format) 
             }
             Ok(Progress::Decommissioning(_)) => {}
         }
-        let asked = moves::ask(shard, witnesses, &format!("?node={node}")).await;
-        match asked.filter(|moves| moves.partitions != 0) {
-            Some(moves) => bar.show(&moves, shard.now()),
+        let asked = reassignments::ask(shard, witnesses, &format!("?node={node}")).await;
+        match asked.filter(|reassignments| reassignments.partitions != 0) {
+            Some(reassignments) => bar.show(&reassignments, shard.now()),
             None => crate::cli::progress::waiting(&format!("node {node} is leaving")),
         }
         shard.sleep(INTERVAL).await;

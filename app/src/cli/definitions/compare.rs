@@ -33,7 +33,7 @@ pub(super) async fn topics(
         wanted.is_some() && live.get(name).is_some_and(|it| it.topic.replication_factor != wanted)
     };
     if all.topics.iter().any(has_other_factor) {
-        state::anticipate_moves(session, &mut live).await;
+        state::anticipate_reassignments(session, &mut live).await;
     }
     let absent = Vec::from_iter(all.topics.keys().filter(|it| !live.contains_key(*it)).cloned());
     let hidden = BTreeSet::from_iter(state::hidden_topics(session, &absent).await?);

@@ -64,7 +64,7 @@ async fn section(
     match kind {
         Kind::Topic => {
             let mut all = state::topics(session, is_wanted).await?;
-            state::anticipate_moves(session, &mut all).await;
+            state::anticipate_reassignments(session, &mut all).await;
             for (name, live) in all {
                 if live.is_mirror {
                     _ = writeln!(out, "\n# The topic {} is a mirror of a link.", quoted(&name));

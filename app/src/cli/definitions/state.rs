@@ -63,7 +63,7 @@ pub(super) async fn topics(
 }
 
 /// Gives the topics that are being reassigned the replication factor of their target, if the caller may know it.
-pub(super) async fn anticipate_moves(session: &Session, all: &mut BTreeMap<String, Live>) {
+pub(super) async fn anticipate_reassignments(session: &Session, all: &mut BTreeMap<String, Live>) {
     for (name, factor) in topics::target_factors(session).await.unwrap_or_default() {
         all.entry(name).and_modify(|it| it.topic.replication_factor = factor.try_into().ok());
     }

@@ -2,8 +2,8 @@
 //!
 //! `move` uses Kafka's protocol, and `recover` the broker's HTTP interface.
 
-mod moving;
 mod reassign;
+mod reassignment_progress;
 mod recover;
 
 use clap::{ArgMatches, Command};

@@ -1,15 +1,15 @@
 //! `partition move`: gives partitions another list of replicas, or cancels that (AlterPartitionReassignments, KIP-455).
 //!
-//! The cluster carries the moves out, so they go on if this command ends. The command asks only if a partition would
+//! The cluster carries the reassignments out, so they go on if this command ends. The command asks only if a partition would
 //! have fewer replicas than before.
 
 use std::collections::BTreeSet;
 
-use admin::replicas::{self, Move, Moves};
+use admin::replicas::{self, Reassignment, Reassignments};
 use clap::{Arg, ArgGroup, ArgMatches, Command};
 use serde_json::{json, Value};
 
-use super::moving;
+use super::reassignment_progress;
 use crate::cli::client::connect::{in_session, Session};
 use crate::cli::confirm;
 use crate::cli::output::{list, note};
@@ -81,63 +81,67 @@ struct Job {
 }
 
 async fn reassign(session: Session, job: Job) -> Result<(), Failure> {
-    let mut moves = plan(&session, &job).await?;
-    if moves.is_empty() {
+    let mut reassignments = plan(&session, &job).await?;
+    if reassignments.is_empty() {
         job.format.show(
             "nothing to cancel: no such partition is moving\n",
-            &document(&job, &moves, true),
+            &document(&job, &reassignments, true),
         );
         return Ok(());
     }
     if job.dry_run {
         warn_of_absent(&session, &job.to).await?;
-        let text = table(COLUMNS, &rows(&moves)) + "dry run: nothing has been changed\n";
-        job.format.show(&text, &document(&job, &moves, false));
+        let text = table(COLUMNS, &rows(&reassignments)) + "dry run: nothing has been changed\n";
+        job.format.show(&text, &document(&job, &reassignments, false));
         return Ok(());
     }
-    confirm_fewer(&job, &moves)?;
-    let begun = begin(&session, &job, &mut moves).await?;
-    if moves.is_empty() {
+    confirm_fewer(&job, &reassignments)?;
+    let begun = begin(&session, &job, &mut reassignments).await?;
+    if reassignments.is_empty() {
         return begun;
     }
-    job.format.text(&table(COLUMNS, &rows(&moves)));
+    job.format.text(&table(COLUMNS, &rows(&reassignments)));
     let waits = job.waits && begun.is_ok();
     let mut outcome = begun.and(warn_of_absent(&session, &job.to).await);
     if waits && outcome.is_ok() {
-        outcome = moving::wait(&session, &job.topic, &mut moves, !job.cancels).await;
+        outcome =
+            reassignment_progress::wait(&session, &job.topic, &mut reassignments, !job.cancels)
+                .await;
     }
     let is_finished = waits && outcome.is_ok();
-    let count = moves.len();
+    let count = reassignments.len();
     let text = match (job.cancels, is_finished) {
         (true, true) => format!("{count} move(s) taken back\n"),
         (true, false) => format!("{count} move(s) are being taken back\n"),
         (false, true) => format!("{count} partition(s) moved\n"),
         (false, false) => format!("{count} move(s) begun; `--cancel` takes them back\n"),
     };
-    job.format.show(&text, &document(&job, &moves, is_finished));
+    job.format.show(&text, &document(&job, &reassignments, is_finished));
     outcome
 }
 
-async fn plan(session: &Session, job: &Job) -> Result<Moves, Failure> {
+async fn plan(session: &Session, job: &Job) -> Result<Reassignments, Failure> {
     let topic = session.topic(&job.topic).await?;
     let wanted = chosen(&topic, &job.partitions)?;
     let under_way = replicas::under_way(session, &job.topic, wanted.iter().copied()).await?;
     if job.cancels {
-        let back = |(number, it): (i32, Move)| (number, Move { from: it.to, to: it.from });
+        let back =
+            |(number, it): (i32, Reassignment)| (number, Reassignment { from: it.to, to: it.from });
         return Ok(under_way.into_iter().map(back).collect());
     }
-    let replicas =
-        moving::replicas(&topic).into_iter().filter(|(number, _)| wanted.contains(number));
+    let replicas = reassignment_progress::replicas(&topic)
+        .into_iter()
+        .filter(|(number, _)| wanted.contains(number));
     let planned = replicas.map(|(number, now)| {
         let from = under_way.get(&number).map_or(now, |earlier| earlier.from.clone());
-        (number, Move { from, to: job.to.clone() })
+        (number, Reassignment { from, to: job.to.clone() })
     });
     Ok(planned.collect())
 }
 
 /// `--to 4` is easily meant as one more replica, and would delete all others.
-fn confirm_fewer(job: &Job, moves: &Moves) -> Result<(), Failure> {
-    let most = moves.values().map(|it| it.from.len()).max().unwrap_or_default();
+fn confirm_fewer(job: &Job, reassignments: &Reassignments) -> Result<(), Failure> {
+    let most = reassignments.values().map(|it| it.from.len()).max().unwrap_or_default();
     if job.cancels || job.yes || most <= job.to.len() {
         return Ok(());
     }
@@ -147,25 +151,25 @@ fn confirm_fewer(job: &Job, moves: &Moves) -> Result<(), Failure> {
     confirm::ask(&format!("Move to {}, although {loss}?", list(&job.to)), refusal)
 }
 
-/// Sends the request, and leaves the accepted moves in `moves`. The inner result is the first refusal.
+/// Sends the request, and leaves the accepted reassignments in `reassignments`. The inner result is the first refusal.
 async fn begin(
     session: &Session,
     job: &Job,
-    moves: &mut Moves,
+    reassignments: &mut Reassignments,
 ) -> Result<Result<(), Failure>, Failure> {
     let (to, mut outcome) = ((!job.cancels).then_some(&job.to[..]), Ok(()));
     for (number, begun) in
-        replicas::reassign(session, &job.topic, moves.keys().copied(), to).await?
+        replicas::reassign(session, &job.topic, reassignments.keys().copied(), to).await?
     {
         if let Err(error) = begun {
-            moves.remove(&number);
+            reassignments.remove(&number);
             outcome = outcome.and(Err(error.into()));
         }
     }
     Ok(outcome)
 }
 
-/// Brokers accept a node that is down, and the move then waits for it.
+/// Brokers accept a node that is down, and the reassignment then waits for it.
 async fn warn_of_absent(session: &Session, nodes: &[i32]) -> Result<(), Failure> {
     let running = replicas::brokers(session, false).await?.brokers;
     for node in nodes.iter().filter(|node| running.iter().all(|it| it.broker_id.0 != **node)) {
@@ -176,18 +180,17 @@ async fn warn_of_absent(session: &Session, nodes: &[i32]) -> Result<(), Failure>
     Ok(())
 }
 
-fn document(job: &Job, moves: &Moves, is_finished: bool) -> Value {
+fn document(job: &Job, reassignments: &Reassignments, is_finished: bool) -> Value {
     json!({
         "topic": job.topic,
         "dry_run": job.dry_run,
         "cancel": job.cancels,
         "finished": is_finished,
-        "partitions": rows(moves),
+        "partitions": rows(reassignments),
     })
 }
 
-fn rows(moves: &Moves) -> Vec<Value> {
-    let row =
-        |(number, it): (&i32, &Move)| json!({ "partition": number, "from": it.from, "to": it.to });
-    moves.iter().map(row).collect()
+fn rows(reassignments: &Reassignments) -> Vec<Value> {
+    let row = |(number, it): (&i32, &Reassignment)| json!({ "partition": number, "from": it.from, "to": it.to });
+    reassignments.iter().map(row).collect()
 }

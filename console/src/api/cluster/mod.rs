@@ -1,4 +1,4 @@
-//! `/cluster`: health, nodes, moves, the backup, and traffic over time.
+//! `/cluster`: health, nodes, reassignments, the backup, and traffic over time.
 //!
 //! It needs what DescribeLogDirs needs, which also names all topics and their sizes.
 
@@ -12,7 +12,7 @@ use net::text::counted;
 use net::ApiKey;
 use serde::Serialize;
 use serde_json::{json, Value};
-use shards::http::documents::Moves;
+use shards::http::documents::Reassignments;
 use shards::metadata::access::{Resource, CLUSTER_NAME};
 use shards::{metadata, Broker};
 
@@ -40,11 +40,14 @@ pub(crate) async fn describe(call: Call) -> Result<Reply> {
 
 async fn overview(console: &Console, survey: &Survey) -> Value {
     let (broker, image) = (&console.broker, &survey.image);
-    let moves =
-        if survey.partitions.moving > 0 { Moves::of(broker).await } else { Moves::default() };
+    let reassignments = if survey.partitions.reassigning > 0 {
+        Reassignments::of(broker).await
+    } else {
+        Reassignments::default()
+    };
     let backup = progress::backup(broker).await;
     let balancer = shards::balancer::status(broker.clone()).await;
-    let problems = problems::find(broker, survey, &moves, backup.as_ref()).await;
+    let problems = problems::find(broker, survey, &reassignments, backup.as_ref()).await;
     json!({
         "cluster_id": image.cluster_id(),
         "controller_id": shards::http::controller(broker).map(|node| node.0),
@@ -57,7 +60,7 @@ async fn overview(console: &Console, survey: &Survey) -> Value {
         "without_leader": survey.partitions.without_leader,
         "under_replicated": survey.partitions.under_replicated,
         "groups": survey.reports.by_node.values().map(|it| it.groups.len()).sum::<usize>(),
-        "moves": progress::moves(&moves),
+        "moves": progress::reassignments(&reassignments),
         "balancer": balancer,
         "backup": backup,
         "notes": survey.reports.notes(),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use net::text::counted;
 use serde::Serialize;
-use shards::http::documents::Moves;
+use shards::http::documents::Reassignments;
 use shards::metadata::{GroupId, NodeId};
 use shards::shard::health::{self, Health};
 use shards::Broker;
@@ -37,7 +37,7 @@ struct Problems(Vec<Problem>);
 pub(crate) async fn find(
     broker: &Broker,
     survey: &Survey,
-    moves: &Moves,
+    reassignments: &Reassignments,
     backup: Option<&Backup>,
 ) -> Vec<Problem> {
     let found = Health::of(broker).await.with_peers(broker).await;
@@ -47,7 +47,7 @@ pub(crate) async fn find(
         all.of_disk(survey, *node, report);
         all.of_load(*node, report);
     }
-    all.of_partitions(survey, moves);
+    all.of_partitions(survey, reassignments);
     if found.iter().all(|it| !["backup", "awaiting_restore"].contains(&it.kind.as_str())) {
         backup.into_iter().for_each(|backup| all.of_backup(backup));
     }
@@ -132,8 +132,8 @@ impl Problems {
         }
     }
 
-    fn of_partitions(&mut self, survey: &Survey, moves: &Moves) {
-        if let Some(obstacle) = moves.moves.first().and_then(|it| it.waits_for.as_ref()) {
+    fn of_partitions(&mut self, survey: &Survey, reassignments: &Reassignments) {
+        if let Some(obstacle) = reassignments.moves.first().and_then(|it| it.waits_for.as_ref()) {
             self.warning(
                 None,
                 "Replicas cannot be filled.".into(),

@@ -1,14 +1,14 @@
-//! How far moves, re-replications, the backup and a restore are.
+//! How far reassignments, re-replications, the backup and a restore are.
 //!
 //! The documents of the broker's own routes say that, and this picks from them.
 
 use serde::Serialize;
 use serde_json::{json, Value};
-use shards::http::documents::{Move, Moves};
+use shards::http::documents::{ReassignmentProgress, Reassignments};
 use shards::Broker;
 
-pub(crate) fn moves(all: &Moves) -> Value {
-    let item = |it: &Move| {
+pub(crate) fn reassignments(all: &Reassignments) -> Value {
+    let item = |it: &ReassignmentProgress| {
         let mut item = json!(it);
         item["kind"] = if it.plan.from == it.plan.to { "refill" } else { "move" }.into();
         item

@@ -526,7 +526,7 @@ pub static ROWS: &[Row] = &[
         setup: Setup::Fresh,
         subjects: OURS,
         figures: replica_recovery::COPY_FIGURES,
-        run: replica_recovery::moves,
+        run: replica_recovery::reassign,
     },
     Row {
         name: "refill-empty",

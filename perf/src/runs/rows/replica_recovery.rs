@@ -46,7 +46,7 @@ pub(crate) fn rereplicate(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// Partitions with two replicas get a third.
-pub(crate) fn moves(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn reassign(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     copy(turn, 2, |turn, cluster| {
         order(turn, cluster, &["rebalance", "--replication-factor", "3", "--no-wait"])
     })

@@ -256,10 +256,10 @@ fn removed_replicas_are_needed_until_the_others_know_of_the_change() {
     }
 }
 
-/// A move that is cancelled must not count as finished while the removal that it has proposed can still be
+/// A reassignment that is cancelled must not count as finished while the removal that it has proposed can still be
 /// committed.
 #[test]
-fn a_proposed_removal_keeps_a_move_from_finishing() {
+fn a_proposed_removal_keeps_a_reassignment_from_finishing() {
     let mut net = led_by_one(3, &[1, 2, 3]);
     wait(&mut net);
     let may_finish = |net: &mut Net| net.node(1).driver.status(GROUP).expect("it").needs_no_removed;

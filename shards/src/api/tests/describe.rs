@@ -341,7 +341,7 @@ fn leaders_return_to_their_first_replicas() {
 }
 
 #[test]
-fn elections_and_moves() {
+fn elections_and_reassignments() {
     let cluster = cluster(1, &[("t", 1, 1)]);
     let partitions = |topic: &str, number| {
         let each = m::elect_leaders_request::TopicPartitions::default();

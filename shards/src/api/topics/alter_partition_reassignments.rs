@@ -1,5 +1,5 @@
 //! AlterPartitionReassignments (key 45), versions 0 and 1, and ListPartitionReassignments (key 46),
-//! version 0. KIP-455. The leaders of the partitions carry the moves out (`cluster/membership/reassignments.rs`).
+//! version 0. KIP-455. The leaders of the partitions carry the reassignments out (`cluster/membership/reassignments.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ use crate::api::names::{broker_ids, topic_name};
 use crate::config::spare_replicas::{is_marked, is_wanted, shown, unmarking, SHOWN_REPLICAS};
 use crate::config::{topic_rules, BrokerView};
 
-/// The group of a partition and the nodes that it is to have; no nodes take a move back.
+/// The group of a partition and the nodes that it is to have; no nodes take a reassignment back.
 type Asked = (GroupId, Vec<NodeId>);
 
 pub(crate) async fn handle_alter<A: Admin>(
@@ -41,23 +41,23 @@ pub(crate) async fn handle_alter<A: Admin>(
     let asked = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|asked| check(&image, &topic.name, asked, may_resize))
     });
-    let mut moves: Vec<Result<Asked, Refusal>> = asked.collect();
-    let raised = moves.iter().flatten().filter(|(_, nodes)| nodes.len() > SHOWN_REPLICAS);
+    let mut reassignments: Vec<Result<Asked, Refusal>> = asked.collect();
+    let raised = reassignments.iter().flatten().filter(|(_, nodes)| nodes.len() > SHOWN_REPLICAS);
     let raised = BTreeSet::from_iter(raised.map(|(group, _)| *group));
-    add_spares(admin, &image, &mut moves);
+    add_spares(admin, &image, &mut reassignments);
     let assigned = |(group, nodes): &Asked| {
         Some(image.partition_by_group(*group).filter(|_| !nodes.is_empty())?.topic.id)
     };
-    mark_manual(admin, moves.iter_mut(), assigned).await;
-    let command = |partitions| Command::MoveReplicas { partitions };
-    items::submit(admin, Origin::Request, moves.iter_mut(), SUBMIT_TIMEOUT, command).await;
-    let raised = moves.iter().flatten().filter(|(group, _)| raised.contains(group));
+    mark_manual(admin, reassignments.iter_mut(), assigned).await;
+    let command = |partitions| Command::ReassignPartitions { partitions };
+    items::submit(admin, Origin::Request, reassignments.iter_mut(), SUBMIT_TIMEOUT, command).await;
+    let raised = reassignments.iter().flatten().filter(|(group, _)| raised.contains(group));
     let topics = raised.filter_map(|(group, _)| Some(&**image.partition_by_group(*group)?.topic));
     if let Some(command) = unmarking(topics) {
         // If this fails, clients still see two replicas, and the same request can be repeated.
         let _ = admin.submit(Origin::Request, command, SUBMIT_TIMEOUT).await;
     }
-    let mut results = moves.into_iter();
+    let mut results = reassignments.into_iter();
     let responses = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut results).map(|(asked, result)| {
             let reply = ReassignablePartitionResponse::default()
@@ -83,12 +83,13 @@ pub(crate) async fn handle_alter<A: Admin>(
 }
 
 /// A reassignment names the replicas that clients see, so one to two nodes keeps the partition's spare.
-fn add_spares<A: Admin>(admin: &A, image: &Image, moves: &mut [Result<Asked, Refusal>]) {
+fn add_spares<A: Admin>(admin: &A, image: &Image, reassignments: &mut [Result<Asked, Refusal>]) {
     let view = BrokerView::new(admin.settings(), image);
     let mut placer = placer(image, admin);
-    let named = BTreeSet::from_iter(moves.iter().flatten().flat_map(|(_, nodes)| nodes.clone()));
+    let named =
+        BTreeSet::from_iter(reassignments.iter().flatten().flat_map(|(_, nodes)| nodes.clone()));
     let named = Vec::from_iter(named);
-    for (group, nodes) in moves.iter_mut().flatten() {
+    for (group, nodes) in reassignments.iter_mut().flatten() {
         let found = image.partition_by_group(*group);
         let Some(found) = found.filter(|it| is_marked(&it.topic.configs)) else { continue };
         let present = found.partition.wanted_nodes();
@@ -110,7 +111,7 @@ fn check(
         return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
     };
     let Some(replicas) = &asked.replicas else {
-        return match &partition.moving {
+        return match &partition.reassignment {
             Some(_) => Ok((partition.group, Vec::new())),
             None => Err(Refusal::bare(ErrorCode::NoReassignmentInProgress)),
         };
@@ -148,15 +149,16 @@ pub(crate) fn handle_list<A: Admin>(
     let is_asked = |topic: &Topic, number: i32| {
         asked.as_ref().is_none_or(|asked| asked.contains(&(&*topic.name, number)))
     };
-    let moving = image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group));
-    let topics = BTreeMap::from_iter(moving.map(|found| (&found.topic.name, found.topic)));
+    let reassigning =
+        image.tally().reassigning.iter().filter_map(|group| image.partition_by_group(*group));
+    let topics = BTreeMap::from_iter(reassigning.map(|found| (&found.topic.name, found.topic)));
     let topics = topics.into_values().filter_map(|topic| {
         let numbered = (0..).zip(&topic.partitions);
-        let moving = numbered.filter(|(number, _)| is_asked(topic, *number));
-        let moving: Vec<_> =
-            moving.filter_map(|(number, one)| ongoing(topic, number, one)).collect();
+        let reassigning = numbered.filter(|(number, _)| is_asked(topic, *number));
+        let reassigning: Vec<_> =
+            reassigning.filter_map(|(number, one)| ongoing(topic, number, one)).collect();
         let response = OngoingTopicReassignment::default().with_name(topic_name(&topic.name));
-        (!moving.is_empty()).then(|| response.with_partitions(moving))
+        (!reassigning.is_empty()).then(|| response.with_partitions(reassigning))
     });
     ListPartitionReassignmentsResponse::default()
         .with_error_message(None)
@@ -168,11 +170,11 @@ fn ongoing(
     number: i32,
     partition: &Partition,
 ) -> Option<OngoingPartitionReassignment> {
-    let (moving, shown) = (partition.moving.as_ref()?, shown(topic, partition, None));
+    let (reassignment, shown) = (partition.reassignment.as_ref()?, shown(topic, partition, None));
     let all = || shown.iter().copied();
-    let is_added = |node: &NodeId| !moving.from.contains(node) && shown.contains(node);
-    let adding = moving.to.iter().copied().filter(is_added);
-    let removing = all().filter(|node| !moving.to.contains(node));
+    let is_added = |node: &NodeId| !reassignment.from.contains(node) && shown.contains(node);
+    let adding = reassignment.to.iter().copied().filter(is_added);
+    let removing = all().filter(|node| !reassignment.to.contains(node));
     let response = OngoingPartitionReassignment::default()
         .with_partition_index(number)
         .with_replicas(broker_ids(all()))

@@ -62,7 +62,7 @@ impl Bucket {
         let lacks_majority =
             partition.replicas.len() - restore_points.len() < partition.needed_in_sync(0);
         // Otherwise its voters may be others than its replicas.
-        let is_settled = partition.moving.is_none() && image.ruler(partition.group).is_none();
+        let is_settled = partition.reassignment.is_none() && image.ruler(partition.group).is_none();
         // The backup gives up records whose pack is lost, and only a leader uploads them again.
         let is_intact = |key| {
             let last =

@@ -1,13 +1,13 @@
 //! Completes the topics whose placement is provisional, also while balancing is off. On shard 0.
 //!
-//! The moves are steps of the balancer, so they share its throttle, its limits and its reasons to wait.
+//! The reassignments are steps of the balancer, so they share its throttle, its limits and its reasons to wait.
 //! `placement/provisional.rs` plans them.
 
-use metadata::balancing::{BalanceStep, PlannedMove};
+use metadata::balancing::{BalanceStep, PlannedReassignment};
 use metadata::{Command, Image, Topic};
 
 use super::{BalancerState, BalancerStatus};
-use crate::cluster::membership::MOVED_PARTITIONS_MAX;
+use crate::cluster::membership::REASSIGNED_PARTITIONS_MAX;
 use crate::cluster::placement::provisional::{self, StepLimits};
 use crate::cluster::placement::Budget;
 use crate::shard::nodes::view::NodeView;
@@ -30,27 +30,31 @@ impl Demand {
     }
 }
 
-/// None if no move is possible now.
+/// None if no reassignment is possible now.
 pub(super) async fn plan(
     broker: &Broker,
     limits: StepLimits,
-) -> Option<(BalancerStatus, Vec<PlannedMove>)> {
+) -> Option<(BalancerStatus, Vec<PlannedReassignment>)> {
     if !provisional::has_work(&broker.image()) {
         return None;
     }
     let groups = provisional::incomplete_groups(&broker.image());
     let budget = Budget::measure(broker, groups).await;
     let able = broker.cluster().nodes_that(NodeView::may_receive);
-    let moves = provisional::plan(&broker.image(), &able, budget, limits);
-    Some((BalancerStatus::new(BalancerState::Moving, &moves.first()?.reason), moves))
+    let reassignments = provisional::plan(&broker.image(), &able, budget, limits);
+    Some((
+        BalancerStatus::new(BalancerState::Moving, &reassignments.first()?.reason),
+        reassignments,
+    ))
 }
 
 /// Removes the marks of the topics that are complete.
 pub(super) async fn confirm(broker: &Broker) {
     let image = broker.image();
-    // A move can still be cancelled.
-    let is_settled = |topic: &&Topic| topic.partitions.iter().all(|it| it.moving.is_none());
-    let completed = provisional::completed(&image).filter(is_settled).take(MOVED_PARTITIONS_MAX);
+    // A reassignment can still be cancelled.
+    let is_settled = |topic: &&Topic| topic.partitions.iter().all(|it| it.reassignment.is_none());
+    let completed =
+        provisional::completed(&image).filter(is_settled).take(REASSIGNED_PARTITIONS_MAX);
     let topics = Vec::from_iter(completed.map(|topic| (topic.id, topic.partitions.len() as u32)));
     if topics.is_empty() {
         return;

@@ -2,7 +2,7 @@
 //! Also without it, such steps complete the topics that were placed provisionally (`completion`).
 //!
 //! `obstacles` says when it must wait, `meter` measures the partitions, `placement/planner`
-//! plans, and the leaders carry the moves out as ordinary reassignments, under `cluster/throttle`. A step
+//! plans, and the leaders carry the plan out as ordinary reassignments, under `cluster/throttle`. A step
 //! begins only when no reassignment is running. All that the next controller needs is in the
 //! metadata. On shard 0, except for the requests of operators.
 
@@ -14,7 +14,7 @@ mod status;
 use std::cell::RefCell;
 use std::time::Duration;
 
-use metadata::balancing::{BalanceStep, PlannedMove};
+use metadata::balancing::{BalanceStep, PlannedReassignment};
 use metadata::{Command, BALANCING_LEVEL, META_GROUP};
 use rt::{Instant, Semaphore};
 
@@ -44,11 +44,11 @@ const IDLE_PER_PARTITION: Duration = Duration::from_millis(1);
 /// After a fault, and on a new controller.
 const CALM_FOR: Duration = Duration::from_secs(30);
 /// A step moves a tenth of the partitions within these limits, and what the throttle copies in this time.
-const STEP_MOVES_MIN: usize = 2;
-const STEP_MOVES_MAX: usize = 64;
+const STEP_REASSIGNMENTS_MIN: usize = 2;
+const STEP_REASSIGNMENTS_MAX: usize = 64;
 const STEP_SECONDS: u64 = 20;
 const DRY_RUN_MEASURES_FOR: Duration = Duration::from_secs(3);
-const DRY_RUN_MOVES_MAX: usize = 200;
+const DRY_RUN_REASSIGNMENTS_MAX: usize = 200;
 
 pub(crate) struct Balancer {
     /// None unless this node is the controller, and balances.
@@ -109,15 +109,16 @@ pub(crate) async fn dry_run(broker: &Broker) -> BalancerStatus {
         if let Some(obstacle) = obstacles::thorough(&broker).await {
             return BalancerStatus::waiting(obstacle).with(&broker.image(), [].iter());
         }
-        let limits = StepLimits { moves_max: DRY_RUN_MOVES_MAX, bytes_max: u64::MAX };
-        if let Some((status, moves)) = completion::plan(&broker, limits).await {
-            return status.with(&broker.image(), moves.iter());
+        let limits =
+            StepLimits { reassignments_max: DRY_RUN_REASSIGNMENTS_MAX, bytes_max: u64::MAX };
+        if let Some((status, reassignments)) = completion::plan(&broker, limits).await {
+            return status.with(&broker.image(), reassignments.iter());
         }
         let mut meter = Meter::brief();
         meter.measure(&broker).await;
         broker.shard().sleep(DRY_RUN_MEASURES_FOR).await;
-        let (status, moves) = plan(&broker, &mut meter, limits).await;
-        status.with(&broker.image(), moves.iter())
+        let (status, reassignments) = plan(&broker, &mut meter, limits).await;
+        status.with(&broker.image(), reassignments.iter())
     });
     running.await
 }
@@ -189,17 +190,18 @@ impl Run {
         }
         self.step_at = now + STEP_INTERVAL;
         let partitions = image.tally().leads.values().sum::<usize>();
-        let moves_max = (partitions / 10).clamp(STEP_MOVES_MIN, STEP_MOVES_MAX);
+        let reassignments_max =
+            (partitions / 10).clamp(STEP_REASSIGNMENTS_MIN, STEP_REASSIGNMENTS_MAX);
         let bytes_max = balancer_rate(broker, &image).saturating_mul(STEP_SECONDS);
-        let limits = StepLimits { moves_max, bytes_max };
+        let limits = StepLimits { reassignments_max, bytes_max };
         let completing = completion::plan(broker, limits).await;
         let completes = completing.is_some();
-        let (status, moves) = match completing {
+        let (status, reassignments) = match completing {
             Some(planned) => planned,
             None if is_enabled(broker) => plan(broker, &mut self.meter, limits).await,
             None => (BalancerStatus::waiting("no node has room for a copy"), Vec::new()),
         };
-        // This comes last, so that it is as fresh as it can be when the moves begin.
+        // This comes last, so that it is as fresh as it can be when the reassignments begin.
         if let Some(obstacle) = obstacles::thorough(broker).await {
             return Some(self.wait(broker, obstacle));
         }
@@ -213,12 +215,14 @@ impl Run {
         if !completes {
             completion::confirm(broker).await;
         }
-        if moves.is_empty() || !(completes || is_enabled(broker)) || !decides(broker) {
+        if reassignments.is_empty() || !(completes || is_enabled(broker)) || !decides(broker) {
             self.step_at = self.step_at + IDLE_PER_PARTITION * partitions as u32;
             return Some(status);
         }
-        let described = status.clone().with(&image, moves.iter()).moves;
-        if let Err(error) = broker.submit(Command::Balance(BalanceStep::Begin { moves })).await {
+        let described = status.clone().with(&image, reassignments.iter()).moves;
+        if let Err(error) =
+            broker.submit(Command::Balance(BalanceStep::Begin { reassignments })).await
+        {
             return Some(self.wait(broker, error.to_string()));
         }
         for BalancerMove { topic, partition, from, to, reason, .. } in described {
@@ -238,12 +242,12 @@ impl Run {
     }
 }
 
-/// Measures, and plans moves until one of the limits is reached.
+/// Measures, and plans reassignments until one of the limits is reached.
 async fn plan(
     broker: &Broker,
     meter: &mut Meter,
-    StepLimits { moves_max, bytes_max }: StepLimits,
-) -> (BalancerStatus, Vec<PlannedMove>) {
+    StepLimits { reassignments_max, bytes_max }: StepLimits,
+) -> (BalancerStatus, Vec<PlannedReassignment>) {
     let Some(loads) = meter.measure(broker).await else {
         return (BalancerStatus::waiting("a leader has not reported its partitions"), Vec::new());
     };
@@ -254,7 +258,7 @@ async fn plan(
         headrooms: image.brokers().filter_map(|node| headroom(node.id)).collect(),
         ..Budget::default()
     };
-    let pace = Pace::Step { moves_max, bytes_max, now_ms: broker.shard().wall_ms() };
+    let pace = Pace::Step { reassignments_max, bytes_max, now_ms: broker.shard().wall_ms() };
     let planning = broker.shard().blocking(move || {
         // A full disk is an obstacle, so no step is planned for it.
         let facts = Facts {
@@ -265,16 +269,16 @@ async fn plan(
             full: &[],
             budget,
         };
-        let Planned { moves, imbalance } =
+        let Planned { reassignments, imbalance } =
             planner::plan(facts, &Goal::OF_BALANCER, pace).expect("these goals add no replicas");
-        let status = match (moves.first(), imbalance) {
+        let status = match (reassignments.first(), imbalance) {
             (Some(first), _) => BalancerStatus::new(BalancerState::Moving, &first.reason),
             (None, Some(imbalance)) => BalancerStatus::limited(&image, &imbalance),
             (None, None) => {
                 BalancerStatus::new(BalancerState::Balanced, "each node is near its share")
             }
         };
-        (status, moves)
+        (status, reassignments)
     });
     planning
         .await

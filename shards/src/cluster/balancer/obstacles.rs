@@ -1,4 +1,4 @@
-//! Why the balancer must begin no move now: a fault, an upgrade, or the work of an operator.
+//! Why the balancer must begin no reassignment now: a fault, an upgrade, or the work of an operator.
 //!
 //! Each result is a sentence for `cluster status`, without a capital or a full stop. On shard 0.
 
@@ -30,7 +30,7 @@ pub(super) fn quick(broker: &Broker) -> Option<String> {
     if image.restore().is_some() {
         return Some("a restore is running".to_owned());
     }
-    let has_others = image.tally().moving.len() > image.balancing().running(&image).count();
+    let has_others = image.tally().reassigning.len() > image.balancing().running(&image).count();
     has_others.then(|| "other reassignments are running".to_owned())
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn thorough(broker: &Broker) -> Option<String> {
         for (number, partition) in topic.partitions.iter().enumerate() {
             let mut replicas = partition.replicas.iter();
             let in_sync = broker.cluster().in_sync(&image, partition.group);
-            if partition.moving.is_none()
+            if partition.reassignment.is_none()
                 && replicas.any(|replica| !in_sync.contains(&replica.node))
             {
                 return Some(format!(

@@ -1,10 +1,10 @@
-//! What the balancer reports: its state, its moves, and the topics that it leaves alone.
+//! What the balancer reports: its state, its reassignments, and the topics that it leaves alone.
 //!
 //! These are JSON responses that nodes and the command line of any release read. Pure; any shard.
 
 use std::fmt;
 
-use metadata::balancing::PlannedMove;
+use metadata::balancing::PlannedReassignment;
 use metadata::{Image, Topic};
 use net::text::counted;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub enum BalancerState {
     Waiting,
     Moving,
     Balanced,
-    /// A node is far from its share, and no allowed move would help.
+    /// A node is far from its share, and no allowed reassignment would help.
     Limited,
     /// A state of a later release.
     #[default]
@@ -112,9 +112,9 @@ impl BalancerStatus {
     pub(super) fn with<'a>(
         self,
         image: &Image,
-        moves: impl Iterator<Item = &'a PlannedMove>,
+        reassignments: impl Iterator<Item = &'a PlannedReassignment>,
     ) -> BalancerStatus {
-        let describe = |planned: &PlannedMove| {
+        let describe = |planned: &PlannedReassignment| {
             let found = image.partition_by_group(planned.group)?;
             Some(BalancerMove {
                 topic: found.topic.name.to_string(),
@@ -125,7 +125,7 @@ impl BalancerStatus {
                 reason: planned.reason.clone(),
             })
         };
-        let moves = moves.filter_map(describe).collect();
-        BalancerStatus { moves, excluded: ExcludedTopics::of(image), ..self }
+        let reassignments = reassignments.filter_map(describe).collect();
+        BalancerStatus { moves: reassignments, excluded: ExcludedTopics::of(image), ..self }
     }
 }

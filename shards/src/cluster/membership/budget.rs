@@ -17,7 +17,7 @@ use crate::shard::Broker;
 /// Between two attempts to place the replicas of a node, while there is no space for them.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-pub(crate) type Moves = Vec<(GroupId, Assignment)>;
+pub(crate) type Reassignments = Vec<(GroupId, Assignment)>;
 
 /// A new replica that is still being filled.
 pub(super) struct Incoming<'a> {
@@ -30,8 +30,8 @@ impl Budget {
     /// For a plan that places replicas of `groups`.
     pub(crate) async fn measure(broker: &Broker, mut groups: Vec<GroupId>) -> Budget {
         let image = broker.image();
-        groups.retain(|group| !image.tally().moving.contains(group));
-        groups.extend(&image.tally().moving);
+        groups.retain(|group| !image.tally().reassigning.contains(group));
+        groups.extend(&image.tally().reassigning);
         Budget::of(broker, &Survey::of(broker, &image, &groups).await, &groups)
     }
 
@@ -62,7 +62,9 @@ impl Budget {
 /// The new replicas that have no vote yet, of the partitions whose size `survey` has.
 pub(super) fn copies<'a>(image: &'a Image, survey: &Survey) -> Vec<Incoming<'a>> {
     let mut copies = Vec::new();
-    for found in image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group)) {
+    for found in
+        image.tally().reassigning.iter().filter_map(|group| image.partition_by_group(*group))
+    {
         let (partition, group) = (found.partition, found.partition.group);
         let Some(bytes) = survey.bytes(group) else { continue };
         let new = partition.wanted().into_iter().filter(|it| partition.is_new(*it));
@@ -76,7 +78,11 @@ pub(super) fn copies<'a>(image: &'a Image, survey: &Survey) -> Vec<Incoming<'a>>
 }
 
 /// Whether `plan` would take replicas off a node if there were space, and the last attempt is long enough ago.
-pub(super) fn is_due(broker: &Broker, node: NodeId, plan: impl Fn(Budget) -> Moves) -> bool {
+pub(super) fn is_due(
+    broker: &Broker,
+    node: NodeId,
+    plan: impl Fn(Budget) -> Reassignments,
+) -> bool {
     let unplaced = broker.nodes().headrooms().unplaced(node, broker.shard().now());
     unplaced.is_none_or(|age| age >= RETRY_AFTER) && !plan(Budget::default()).is_empty()
 }
@@ -85,14 +91,14 @@ pub(super) fn is_due(broker: &Broker, node: NodeId, plan: impl Fn(Budget) -> Mov
 pub(super) async fn plan_off(
     broker: &Broker,
     node: NodeId,
-    plan: impl Fn(Budget) -> Moves,
-) -> Moves {
+    plan: impl Fn(Budget) -> Reassignments,
+) -> Reassignments {
     let groups: Vec<GroupId> = partitions_on(&broker.image(), node).map(|it| it.group).collect();
     let budget = Budget::measure(broker, groups.clone()).await;
     let knows_sizes = groups.iter().all(|group| budget.sizes.contains_key(group));
-    let moves = plan(budget);
-    if moves.is_empty() && knows_sizes && !plan(Budget::default()).is_empty() {
+    let reassignments = plan(budget);
+    if reassignments.is_empty() && knows_sizes && !plan(Budget::default()).is_empty() {
         headroom::announce_unplaced(broker, node).await;
     }
-    moves
+    reassignments
 }

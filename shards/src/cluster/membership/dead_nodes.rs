@@ -86,15 +86,15 @@ pub(crate) async fn follow(broker: Broker) {
     }
 }
 
-/// Takes back the balancer's moves to nodes that have been silent for the delay. Another target would
+/// Takes back the balancer's reassignments to nodes that have been silent for the delay. Another target would
 /// get a copy that nobody needs now, and without the throttle.
 async fn cancel_balancing(broker: &Broker, delay: Duration) {
     let (image, now) = (broker.image(), broker.shard().now());
     let is_dead = |node| broker.nodes().silent_for(node, now) >= delay.max(INTERVAL);
     let stuck = image.balancing().running(&image).filter(|it| it.targets().any(is_dead));
-    let moves = Vec::from_iter(stuck.map(|planned| (planned.group, Assignment::new())));
-    let count = counted(moves.len(), "reassignment");
-    if !moves.is_empty() && submission::reassign(broker, moves).await.is_ok() {
+    let reassignments = Vec::from_iter(stuck.map(|planned| (planned.group, Assignment::new())));
+    let count = counted(reassignments.len(), "reassignment");
+    if !reassignments.is_empty() && submission::reassign(broker, reassignments).await.is_ok() {
         tracing::warn!(
             "cancelling {count} of the balancer: the target has been unreachable for longer than \
              dead.node.reassignment.delay.ms"
@@ -176,13 +176,14 @@ impl<'a> View<'a> {
     /// if its remaining partitions have no majority without it, or a replica on every node.
     fn missed(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.down.iter().copied().filter(|node| {
-            let could_move = |it: &Partition| {
+            let could_reassign = |it: &Partition| {
                 let wanted = it.wanted_nodes();
-                (wanted.len() > 2 || it.moving.is_some() && self.needs_move(it, *node))
+                (wanted.len() > 2
+                    || it.reassignment.is_some() && self.needs_reassignment(it, *node))
                     && wanted.contains(node)
                     && self.able.iter().any(|it| !wanted.contains(it))
             };
-            has_replicas(self.image, *node) && partitions_on(self.image, *node).any(could_move)
+            has_replicas(self.image, *node) && partitions_on(self.image, *node).any(could_reassign)
         })
     }
 
@@ -198,9 +199,9 @@ impl<'a> View<'a> {
 
     /// Why some partitions stay on `node` although there is no outage.
     fn stuck(&self, node: NodeId) -> Option<Obstacle> {
-        let staying = partitions_on(self.image, node).filter(|it| it.moving.is_none());
+        let staying = partitions_on(self.image, node).filter(|it| it.reassignment.is_none());
         let (movable, needing): (Vec<_>, Vec<_>) =
-            staying.partition(|it| self.needs_move(it, node));
+            staying.partition(|it| self.needs_reassignment(it, node));
         let without_target =
             movable.iter().filter(|it| self.racks.substitutes(it, node, &self.able).is_empty());
         match (needing.len(), without_target.count()) {
@@ -216,21 +217,22 @@ impl<'a> View<'a> {
         let replace = |partition: &Partition| {
             Some((partition.group, spread.without_dead(partition, node, &self.able)?))
         };
-        let partitions = partitions_on(self.image, node).filter(|it| self.needs_move(it, node));
-        partitions.filter_map(replace).take(super::MOVED_PARTITIONS_MAX).collect()
+        let partitions =
+            partitions_on(self.image, node).filter(|it| self.needs_reassignment(it, node));
+        partitions.filter_map(replace).take(super::REASSIGNED_PARTITIONS_MAX).collect()
     }
 
     /// Whether a partition lacks a copy because of `node`, and has the majority to change its replicas.
-    fn needs_move(&self, partition: &Partition, node: NodeId) -> bool {
+    fn needs_reassignment(&self, partition: &Partition, node: NodeId) -> bool {
         let (new, old): (Vec<_>, Vec<_>) =
             partition.replicas.iter().copied().partition(|it| partition.is_new(*it));
         let copies = old.iter().filter(|it| !self.down.contains(&it.node)).count();
         // A running reassignment may be an operator's. It changes only if it waits for this node, and
         // the partition is short of copies meanwhile, or a decommission waits for it.
-        let may_change = partition.moving.as_ref().is_none_or(|moving| {
-            let is_target = moving.to.contains(&node) && new.iter().any(|it| it.node == node);
+        let may_change = partition.reassignment.as_ref().is_none_or(|reassignment| {
+            let is_target = reassignment.to.contains(&node) && new.iter().any(|it| it.node == node);
             is_target
-                && (copies < moving.to.len()
+                && (copies < reassignment.to.len()
                     || old.iter().any(|it| self.image.is_decommissioning(it.node)))
         });
         may_change && 2 * copies > old.len() && self.image.ruler(partition.group).is_none()
@@ -322,7 +324,9 @@ mod tests {
                 0,
             )
             .unwrap();
-        state.apply(Command::MoveReplicas { partitions: vec![(group, nodes(&[2]))] }, 0).unwrap();
+        state
+            .apply(Command::ReassignPartitions { partitions: vec![(group, nodes(&[2]))] }, 0)
+            .unwrap();
         let (image, down, able) = (state.image(), nodes(&[2]), nodes(&[3]));
         let view = View { image: &image, racks: Racks::of(&image), down, able };
         assert_eq!(view.missed().next(), Some(NodeId(2)));
@@ -334,7 +338,7 @@ mod tests {
         let mut state = state("-----", &[&[1, 2, 3]]);
         let group = state.image().topic("t").unwrap().partitions[0].group;
         state
-            .apply(Command::MoveReplicas { partitions: vec![(group, nodes(&[2, 3, 4]))] }, 0)
+            .apply(Command::ReassignPartitions { partitions: vec![(group, nodes(&[2, 3, 4]))] }, 0)
             .unwrap();
         for down in [1, 2, 4] {
             assert_eq!(decide(&state, &[down]), Ok(vec![]), "node {down}");

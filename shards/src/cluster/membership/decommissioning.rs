@@ -76,8 +76,8 @@ async fn decommission(broker: &Broker, node: NodeId) {
         let plan = |budget| {
             let image = broker.image();
             let is_gone = image.is_decommissioning(node) || is_retired(&image, node);
-            let may_move = |group| is_gone && !needs_dead_node(broker, &image, group, node);
-            replacements(&image, node, &able(broker, &image), budget, &may_move)
+            let may_reassign = |group| is_gone && !needs_dead_node(broker, &image, group, node);
+            replacements(&image, node, &able(broker, &image), budget, &may_reassign)
         };
         if !budget::is_due(broker, node, plan) {
             return;
@@ -102,7 +102,7 @@ async fn decommission(broker: &Broker, node: NodeId) {
 /// Whether a partition has two voters, of which this node is down. A reassignment could not proceed, and would only
 /// hide that the other replica has every committed record (`replica_recovery/replacement.rs`).
 fn needs_dead_node(broker: &Broker, image: &Image, group: GroupId, node: NodeId) -> bool {
-    let is_pair = |it: &Partition| it.replicas.len() == 2 && it.moving.is_none();
+    let is_pair = |it: &Partition| it.replicas.len() == 2 && it.reassignment.is_none();
     !broker.nodes().is_heard_of(node)
         && image.partition_by_group(group).is_some_and(|it| is_pair(it.partition))
 }
@@ -113,13 +113,13 @@ fn replacements(
     node: NodeId,
     able: &[NodeId],
     budget: Budget,
-    may_move: &dyn Fn(GroupId) -> bool,
+    may_reassign: &dyn Fn(GroupId) -> bool,
 ) -> Vec<(GroupId, Assignment)> {
     let mut spread = Spread::of(image, budget);
     let replace =
         |partition: &Partition| Some((partition.group, spread.replaced(partition, node, able)?));
-    let movable = partitions_on(image, node).filter(|it| may_move(it.group));
-    movable.filter_map(replace).take(super::MOVED_PARTITIONS_MAX).collect()
+    let movable = partitions_on(image, node).filter(|it| may_reassign(it.group));
+    movable.filter_map(replace).take(super::REASSIGNED_PARTITIONS_MAX).collect()
 }
 
 /// The nodes that can take replicas now.
@@ -162,19 +162,20 @@ mod tests {
         state
             .apply(Command::Decommission { node: NodeId(1), step: DecommissionStep::Begin }, 0)
             .unwrap();
-        let moves = |image: &Image, able: &[i32]| -> Vec<Vec<NodeId>> {
-            let moves = replacements(image, NodeId(1), &nodes(able), Budget::default(), &|_| true);
-            moves.into_iter().map(|(_, to)| to).collect()
+        let reassignments = |image: &Image, able: &[i32]| -> Vec<Vec<NodeId>> {
+            let reassignments =
+                replacements(image, NodeId(1), &nodes(able), Budget::default(), &|_| true);
+            reassignments.into_iter().map(|(_, to)| to).collect()
         };
         let image = state.image();
         // Rack a is free without node 1.
-        assert_eq!(moves(&image, &[2, 3, 4, 5]), [nodes(&[4, 2, 3]), nodes(&[3, 4, 2])]);
-        assert_eq!(moves(&image, &[2, 3, 5]), [nodes(&[5, 2, 3]), nodes(&[3, 5, 2])]);
-        assert!(moves(&image, &[2, 3]).is_empty());
+        assert_eq!(reassignments(&image, &[2, 3, 4, 5]), [nodes(&[4, 2, 3]), nodes(&[3, 4, 2])]);
+        assert_eq!(reassignments(&image, &[2, 3, 5]), [nodes(&[5, 2, 3]), nodes(&[3, 5, 2])]);
+        assert!(reassignments(&image, &[2, 3]).is_empty());
         // What is under way is not begun again.
         let partitions =
             replacements(&image, NodeId(1), &nodes(&[4]), Budget::default(), &|_| true);
-        state.apply(Command::MoveReplicas { partitions }, 0).unwrap();
-        assert!(moves(&state.image(), &[2, 3, 4, 5]).is_empty());
+        state.apply(Command::ReassignPartitions { partitions }, 0).unwrap();
+        assert!(reassignments(&state.image(), &[2, 3, 4, 5]).is_empty());
     }
 }

@@ -64,7 +64,7 @@ pub(crate) async fn follow(broker: Broker) {
     }
 }
 
-/// Begins the moves that are due, if this node leads `__meta`; the partitions' leaders carry them out.
+/// Begins the reassignments that are due, if this node leads `__meta`; the partitions' leaders carry them out.
 async fn grow(broker: &Broker, candidates: &Candidates) {
     if !super::decides(broker) {
         return;
@@ -96,7 +96,7 @@ async fn grow(broker: &Broker, candidates: &Candidates) {
             && topic
                 .partitions
                 .iter()
-                .any(|it| it.moving.is_none() && it.replicas.len() == SHOWN_REPLICAS)
+                .any(|it| it.reassignment.is_none() && it.replicas.len() == SHOWN_REPLICAS)
     };
     let names =
         BTreeSet::from_iter(candidates.names.iter().map(|name| &**name).chain(used.clone()));
@@ -161,8 +161,9 @@ fn due(
         // With two replicas, the failure of either stops writes: one alone is better until there are three.
         let is_better = grown > all.len() && (grown == replicas || grown > 2);
         // A reassignment that waits for a lost node would stand in the way of the partition's recovery.
-        let can_move = partition.moving.is_none() && all.iter().all(|node| working.contains(node));
-        if !can_move || !is_better {
+        let can_reassign =
+            partition.reassignment.is_none() && all.iter().all(|node| working.contains(node));
+        if !can_reassign || !is_better {
             return None;
         }
         let spread = spread.get_or_insert_with(|| Spread::of(image, std::mem::take(&mut budget)));
@@ -170,5 +171,5 @@ fn due(
         let leader = (!has_spares).then(|| nodes[number % nodes.len()]);
         Some((partition.group, spread.grown(partition, grown, leader, able)?))
     });
-    grown.take(super::MOVED_PARTITIONS_MAX).collect()
+    grown.take(super::REASSIGNED_PARTITIONS_MAX).collect()
 }

@@ -18,8 +18,8 @@ use metadata::META_GROUP;
 
 use crate::shard::Broker;
 
-/// The most partitions in one `MoveReplicas` command, so that it is never too long.
-pub(crate) const MOVED_PARTITIONS_MAX: usize = 1_000;
+/// The most partitions in one `ReassignPartitions` command, so that it is never too long.
+pub(crate) const REASSIGNED_PARTITIONS_MAX: usize = 1_000;
 
 /// Whether this node leads `__meta`, and all its shards have what earlier leaders have decided. On shard 0.
 pub fn decides(broker: &Broker) -> bool {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use metadata::{Assignment, GroupId, Image, NodeId};
 use net::text::counted;
 
-use super::budget::{copies, Incoming, Moves};
+use super::budget::{copies, Incoming, Reassignments};
 use super::pace::changes_nodes;
 use crate::shard::controller::submission;
 use crate::shard::disks::headroom::{Headroom, Margin};
@@ -25,7 +25,7 @@ pub(crate) async fn follow(broker: Broker) {
     loop {
         broker.shard().sleep(INTERVAL).await;
         let image = broker.image();
-        let groups: Vec<GroupId> = image.tally().moving.iter().copied().collect();
+        let groups: Vec<GroupId> = image.tally().reassigning.iter().copied().collect();
         let adds = |group: &GroupId| {
             image.partition_by_group(*group).is_some_and(|it| changes_nodes(it.partition))
         };
@@ -33,9 +33,9 @@ pub(crate) async fn follow(broker: Broker) {
             continue;
         }
         let survey = Survey::of(&broker, &image, &groups).await;
-        let Some((node, moves)) = overflow(&broker, &image, &survey) else { continue };
-        let count = counted(moves.len(), "reassignment");
-        match submission::reassign(&broker, moves).await {
+        let Some((node, reassignments)) = overflow(&broker, &image, &survey) else { continue };
+        let count = counted(reassignments.len(), "reassignment");
+        match submission::reassign(&broker, reassignments).await {
             Ok(_) => {
                 broker.nodes().headrooms().back_off(node, broker.shard().now());
                 tracing::warn!(
@@ -49,7 +49,7 @@ pub(crate) async fn follow(broker: Broker) {
 }
 
 /// A node whose new replicas do not fit, and the assignments that relieve it. `surveyed` is the image of the survey.
-fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeId, Moves)> {
+fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeId, Reassignments)> {
     let (image, mut by_node) = (broker.image(), BTreeMap::<NodeId, Vec<Incoming<'_>>>::new());
     for copy in copies(surveyed, survey) {
         if copy.missing_bytes > 0 && survey.report(copy.partition.group, copy.node).is_some() {
@@ -68,24 +68,25 @@ fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeI
         }
         copies.sort_by_key(|copy| Reverse(copy.missing_bytes));
         let mut missing_bytes: u64 = copies.iter().map(|copy| copy.missing_bytes).sum();
-        let mut moves = Moves::new();
+        let mut reassignments = Reassignments::new();
         for copy in copies {
             if headroom.after(missing_bytes).keeps(Margin::Least) {
                 break;
             }
             if let Some(nodes) = without(broker, &image, survey, &copy) {
                 missing_bytes -= copy.missing_bytes;
-                moves.push((copy.partition.group, nodes));
+                reassignments.push((copy.partition.group, nodes));
             }
         }
-        moves.truncate(super::MOVED_PARTITIONS_MAX);
-        (!moves.is_empty()).then_some((node, moves))
+        reassignments.truncate(super::REASSIGNED_PARTITIONS_MAX);
+        (!reassignments.is_empty()).then_some((node, reassignments))
     })
 }
 
 fn leaving_bytes(image: &Image, survey: &Survey, node: NodeId) -> u64 {
-    let moving = image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group));
-    let leaving = moving.filter(|it| !it.partition.wanted_nodes().contains(&node));
+    let reassigning =
+        image.tally().reassigning.iter().filter_map(|group| image.partition_by_group(*group));
+    let leaving = reassigning.filter(|it| !it.partition.wanted_nodes().contains(&node));
     leaving.filter_map(|it| survey.report(it.partition.group, node)).map(|it| it.bytes).sum()
 }
 
@@ -96,22 +97,27 @@ fn without(
     survey: &Survey,
     &Incoming { partition, node, .. }: &Incoming<'_>,
 ) -> Option<Assignment> {
-    let (group, moving) = (partition.group, partition.moving.as_ref()?);
+    let (group, reassignment) = (partition.group, partition.reassignment.as_ref()?);
     let is_unchanged = image.partition_by_group(group)?.partition == partition;
     // Only a leader knows that the replica has no vote.
     survey.leader(group).filter(|_| is_unchanged && image.ruler(group).is_none())?;
-    if moving.from.contains(&node) {
+    if reassignment.from.contains(&node) {
         return None;
     }
     // Another new replica that votes may have taken the place of a dead one, so it stays.
-    let has_new_voter = survey.voters(group).any(|(voter, _)| !moving.from.contains(&voter));
-    let can_stay = |old: &&NodeId| !moving.to.contains(old) && broker.nodes().is_alive(**old);
-    let nodes: Assignment = match moving.from.iter().find(can_stay).filter(|_| has_new_voter) {
-        Some(old) => moving.to.iter().map(|it| if *it == node { *old } else { *it }).collect(),
-        None if has_new_voter && !moving.from.iter().all(|old| broker.nodes().is_alive(*old)) => {
-            moving.to.iter().copied().filter(|it| *it != node).collect()
+    let has_new_voter = survey.voters(group).any(|(voter, _)| !reassignment.from.contains(&voter));
+    let can_stay = |old: &&NodeId| !reassignment.to.contains(old) && broker.nodes().is_alive(**old);
+    let nodes: Assignment = match reassignment.from.iter().find(can_stay).filter(|_| has_new_voter)
+    {
+        Some(old) => {
+            reassignment.to.iter().map(|it| if *it == node { *old } else { *it }).collect()
         }
-        None => moving.from.clone(),
+        None if has_new_voter
+            && !reassignment.from.iter().all(|old| broker.nodes().is_alive(*old)) =>
+        {
+            reassignment.to.iter().copied().filter(|it| *it != node).collect()
+        }
+        None => reassignment.from.clone(),
     };
     nodes.iter().all(|node| image.broker(*node).is_some()).then_some(nodes)
 }

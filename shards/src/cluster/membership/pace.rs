@@ -1,4 +1,4 @@
-//! Lifts the limit that an operator has set for the moves under way, when they have ended.
+//! Lifts the limit that an operator has set for the reassignments under way, when they have ended.
 //!
 //! `cluster/throttle` enforces it.
 
@@ -10,19 +10,23 @@ use crate::shard::Broker;
 
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The limit is lifted when nothing has moved for so many looks: it is set just before the moves begin.
+/// The limit is lifted when nothing has moved for so many looks: it is set just before the reassignments begin.
 const IDLE_LOOKS: u8 = 5;
 
 /// Whether a partition gets a replica on a node that had none.
 pub(crate) fn changes_nodes(partition: &Partition) -> bool {
-    partition.moving.as_ref().is_some_and(|it| it.to.iter().any(|node| !it.from.contains(node)))
+    partition
+        .reassignment
+        .as_ref()
+        .is_some_and(|it| it.to.iter().any(|node| !it.from.contains(node)))
 }
 
 /// Whether a limit is set that applies to no reassignment.
 pub(crate) fn is_unused(image: &Image) -> bool {
-    let mut moving =
-        image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group));
-    image.move_bytes_per_second().is_some() && !moving.any(|found| changes_nodes(found.partition))
+    let mut reassigning =
+        image.tally().reassigning.iter().filter_map(|group| image.partition_by_group(*group));
+    image.reassignment_bytes_per_second().is_some()
+        && !reassigning.any(|found| changes_nodes(found.partition))
 }
 
 /// Runs on shard 0 for as long as it lives.
@@ -34,7 +38,9 @@ pub(crate) async fn lift_when_done(broker: Broker) {
         idle_looks = if is_idle { idle_looks + 1 } else { 0 };
         if idle_looks == IDLE_LOOKS {
             idle_looks = 0;
-            if let Err(error) = broker.submit(Command::LimitMoves { bytes_per_second: 0 }).await {
+            if let Err(error) =
+                broker.submit(Command::LimitReassignments { bytes_per_second: 0 }).await
+            {
                 tracing::debug!("the limit of moves is not lifted yet: {error}");
             }
         }

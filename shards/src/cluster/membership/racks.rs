@@ -71,6 +71,6 @@ fn repairs(image: &Image, able: &[NodeId], mut budget: Budget) -> Vec<(GroupId, 
         let spread = spread.get_or_insert_with(|| Spread::of(image, std::mem::take(&mut budget)));
         spread.widen(partition.group, &mut nodes, able).then_some((partition.group, nodes))
     };
-    let settled = concentrated(image).filter(|partition| partition.moving.is_none());
-    settled.filter_map(repair).take(super::MOVED_PARTITIONS_MAX).collect()
+    let settled = concentrated(image).filter(|partition| partition.reassignment.is_none());
+    settled.filter_map(repair).take(super::REASSIGNED_PARTITIONS_MAX).collect()
 }

@@ -30,14 +30,14 @@ use crate::shard::Broker;
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Partitions of one shard that get new replicas at the same time: producers and consumers come first.
-const MOVES_MAX: usize = 8;
+const REASSIGNMENTS_MAX: usize = 8;
 /// The same for partitions below this size, which take messages rather than bytes.
-const SMALL_MOVES_MAX: usize = 64;
+const SMALL_REASSIGNMENTS_MAX: usize = 64;
 const SMALL_BYTES: u64 = 256 << 10;
-/// Moves that a shard finishes in one iteration.
+/// Reassignments that a shard finishes in one iteration.
 const FINISHED_MAX: usize = 64;
 
-/// What a move needs next.
+/// What a reassignment needs next.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Add(ReplicaId),
@@ -56,7 +56,7 @@ enum Step {
 struct UnderWay {
     large: usize,
     small: usize,
-    /// The partitions that may remove a voter, by the version in which their move began.
+    /// The partitions that may remove a voter, by the version in which their reassignment began.
     proven: BTreeSet<(GroupId, u64)>,
     /// Those that would do so next.
     unproven: Vec<GroupId>,
@@ -64,20 +64,20 @@ struct UnderWay {
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker, throttle: Rc<RefCell<Throttle>>) {
-    let (mut moving, mut version) = (Vec::new(), 0);
+    let (mut reassigning, mut version) = (Vec::new(), 0);
     let (mut proven, mut reservation) = (BTreeSet::new(), Reservation::default());
     loop {
         broker.shard().sleep(INTERVAL).await;
         reservation.prepare(&broker).await;
         let image = broker.image();
         if std::mem::replace(&mut version, image.version()) != image.version() {
-            moving = image.tally().moving.iter().copied().collect();
+            reassigning = image.tally().reassigning.iter().copied().collect();
         }
-        if !moving.is_empty() {
+        if !reassigning.is_empty() {
             throttle.borrow_mut().cover(&broker);
         }
         let mut under_way = UnderWay { proven, ..UnderWay::default() };
-        let done = moving
+        let done = reassigning
             .iter()
             .filter_map(|group| advance(&broker, &image, *group, &mut under_way, &mut reservation));
         let finishing: Vec<_> =
@@ -88,11 +88,11 @@ pub(crate) async fn follow(broker: Broker, throttle: Rc<RefCell<Throttle>>) {
         }
         let removable = proof::removable(&broker, &image, &under_way.unproven).await;
         let found = removable.into_iter().filter_map(|group| image.partition_by_group(group));
-        proven = found.map(|it| (it.partition.group, it.partition.move_began())).collect();
+        proven = found.map(|it| (it.partition.group, it.partition.reassignment_began())).collect();
     }
 }
 
-/// Takes the next step of a move, if that is up to this shard. Returns the command that finishes it, once it is done.
+/// Takes the next step of a reassignment, if that is up to this shard. Returns the command that finishes it, once it is done.
 fn advance(
     broker: &Broker,
     image: &Image,
@@ -106,13 +106,13 @@ fn advance(
         groups.rule_alone(Owner { group, replica }, term);
     }
     let status = groups.status(group).filter(|_| here.borrow().is_leader())?;
-    // Its leadership from before the unclean recovery must not take the move for done.
+    // Its leadership from before the unclean recovery must not take the reassignment for done.
     let is_recovered = image.ruler(group).is_none_or(|ruler| status.term > ruler.term);
     let partition = image.partition_by_group(group).filter(|_| is_recovered)?.partition;
     let (membership, followers) = (groups.membership(group)?, groups.followers(group));
     let (count, count_max) = match here.borrow().log().size_bytes() < SMALL_BYTES {
-        true => (&mut under_way.small, SMALL_MOVES_MAX),
-        false => (&mut under_way.large, MOVES_MAX),
+        true => (&mut under_way.small, SMALL_REASSIGNMENTS_MAX),
+        false => (&mut under_way.large, REASSIGNMENTS_MAX),
     };
     // A learner takes no place if its node has failed, or if it only waits for its vote.
     let copies =
@@ -126,7 +126,7 @@ fn advance(
     };
     let needs_proof =
         matches!(step, Step::HandOver(_)) || matches!(step, Step::Remove(id) if has_records(id));
-    if needs_proof && !under_way.proven.contains(&(group, partition.move_began())) {
+    if needs_proof && !under_way.proven.contains(&(group, partition.reassignment_began())) {
         under_way.unproven.push(group);
         return None;
     }
@@ -145,7 +145,12 @@ fn advance(
             hand_over(broker, group, to);
             return None;
         }
-        Step::Finish => return Some(Command::FinishMove { group, began: partition.move_began() }),
+        Step::Finish => {
+            return Some(Command::FinishReassignment {
+                group,
+                began: partition.reassignment_began(),
+            })
+        }
         Step::Wait => return None,
     };
     if !reservation.permits(broker, group, &steps) {
@@ -211,7 +216,7 @@ fn next_step(
 
 #[cfg(test)]
 mod tests {
-    use metadata::{Move, NodeId};
+    use metadata::{NodeId, Reassignment};
     use wal::{Index, Term};
 
     use super::*;
@@ -224,7 +229,7 @@ mod tests {
             first_term: Term(5),
             replicas: [1, 2, 3, 4].map(replica).to_vec(),
             first_voters: [1, 2, 3].map(ReplicaId).to_vec(),
-            moving: Some(Move {
+            reassignment: Some(Reassignment {
                 began: 9,
                 from: [1, 2, 3].map(NodeId).to_vec(),
                 to: [4, 1, 3].map(NodeId).to_vec(),

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{GroupId, Image, Move, NodeId, Partition, META_GROUP};
+use metadata::{GroupId, Image, NodeId, Partition, Reassignment, META_GROUP};
 
 use crate::cluster::placement::Racks;
 use crate::config::spare_replicas::demandable;
@@ -107,10 +107,12 @@ fn needed(partition: &Partition, in_sync: &[NodeId], minimum: usize) -> usize {
     partition.needed_in_sync(minimum).max(likely_voters(partition, in_sync) / 2 + 1)
 }
 
-/// In a move, new replicas that are in sync vote beside the old ones. Only the leader knows for sure.
+/// In a reassignment, new replicas that are in sync vote beside the old ones. Only the leader knows for sure.
 pub(crate) fn likely_voters(partition: &Partition, in_sync: &[NodeId]) -> usize {
-    let voters = |moving: &Move| moving.from.iter().chain(in_sync).collect::<BTreeSet<_>>().len();
-    partition.moving.as_ref().map_or(partition.replicas.len(), voters)
+    let voters = |reassignment: &Reassignment| {
+        reassignment.from.iter().chain(in_sync).collect::<BTreeSet<_>>().len()
+    };
+    partition.reassignment.as_ref().map_or(partition.replicas.len(), voters)
 }
 
 #[cfg(test)]
@@ -121,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_move_needs_a_majority_of_old_and_new_voters() {
+    fn a_reassignment_needs_a_majority_of_old_and_new_voters() {
         let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
         let replica = |id: i32| Replica { id: ReplicaId(id as u64), node: NodeId(id) };
         let partition = Partition {
@@ -129,7 +131,11 @@ mod tests {
             first_term: Term(1),
             replicas: [3, 1, 2, 4, 5].map(replica).to_vec(),
             first_voters: Vec::new(),
-            moving: Some(Move { began: 9, from: nodes(&[3, 1, 2]), to: nodes(&[3, 4, 5]) }),
+            reassignment: Some(Reassignment {
+                began: 9,
+                from: nodes(&[3, 1, 2]),
+                to: nodes(&[3, 4, 5]),
+            }),
         };
         assert_eq!(needed(&partition, &nodes(&[1, 2, 3]), 1), 2);
         assert_eq!(needed(&partition, &nodes(&[1, 2, 3, 4]), 1), 3);

@@ -1,9 +1,9 @@
-//! Says which new topics have only a provisional placement, and plans the moves that complete it.
+//! Says which new topics have only a provisional placement, and plans the reassignments that complete it.
 //!
 //! A placement is complete when each partition has the topic's full replication factor, in as many
 //! racks as the cluster allows. `balancer/completion.rs` decides when to move. Pure; any shard.
 
-use metadata::balancing::PlannedMove;
+use metadata::balancing::PlannedReassignment;
 use metadata::{
     Assignment, Command, GroupId, Image, LinkStep, MorePartitions, NodeId, Partition, Provisional,
     Topic, TopicId, SAFE_DEFAULTS_LEVEL,
@@ -13,10 +13,10 @@ use super::planner::{exclusion, FILL_MAX};
 use super::{Budget, Racks, Spread};
 use crate::config::spare_replicas::{is_marked, SHOWN_REPLICAS};
 
-/// The limits of one step. Its first move may exceed the bytes.
+/// The limits of one step. Its first reassignment may exceed the bytes.
 #[derive(Clone, Copy)]
 pub(crate) struct StepLimits {
-    pub moves_max: usize,
+    pub reassignments_max: usize,
     pub bytes_max: u64,
 }
 
@@ -51,18 +51,18 @@ pub(crate) fn more_partitions(image: &Image, topics: Vec<MorePartitions>) -> Com
     marked(image, Command::CreatePartitions { topics }, |_| Some(1))
 }
 
-/// Whether a mark can be removed, or a move would be planned if all nodes were up and had space.
+/// Whether a mark can be removed, or a reassignment would be planned if all nodes were up and had space.
 pub(crate) fn has_work(image: &Image) -> bool {
     if image.provisional().is_empty() {
         return false;
     }
     let nodes = image.staying().map(|broker| broker.id);
     let able = Vec::from_iter(nodes.filter(|node| !image.balancing().cordoned.contains(node)));
-    let limits = StepLimits { moves_max: 1, bytes_max: u64::MAX };
+    let limits = StepLimits { reassignments_max: 1, bytes_max: u64::MAX };
     completed(image).next().is_some() || !plan(image, &able, Budget::default(), limits).is_empty()
 }
 
-/// The marked topics that are placed completely, or will be when their moves have ended.
+/// The marked topics that are placed completely, or will be when their reassignments have ended.
 pub(crate) fn completed(image: &Image) -> impl Iterator<Item = &Topic> {
     let standard = Standard::of(image);
     let is_complete = move |it: &Marked<'_>| it.incomplete(&standard).next().is_none();
@@ -79,36 +79,37 @@ pub(crate) fn incomplete_groups(image: &Image) -> Vec<GroupId> {
     groups
 }
 
-/// The next moves, to nodes of `able`. A partition gets further replicas only if all of them fit,
+/// The next reassignments, to nodes of `able`. A partition gets further replicas only if all of them fit,
 /// because two replicas would stop with either node.
 pub(crate) fn plan(
     image: &Image,
     able: &[NodeId],
     budget: Budget,
     limits: StepLimits,
-) -> Vec<PlannedMove> {
+) -> Vec<PlannedReassignment> {
     let standard = Standard::of(image);
     let mut spread = Spread::of(image, budget);
-    let mut moves = Vec::new();
+    let mut reassignments = Vec::new();
     let mut step_bytes = 0_u64;
     for marked in Marked::all(image).filter(|it| exclusion(image, it.topic).is_none()) {
-        let settled = marked.incomplete(&standard).filter(|(_, it)| it.moving.is_none());
+        let settled = marked.incomplete(&standard).filter(|(_, it)| it.reassignment.is_none());
         for (number, partition) in settled {
-            let Some(planned) = marked.next_move(number, partition, able, &mut spread) else {
+            let Some(planned) = marked.next_reassignment(number, partition, able, &mut spread)
+            else {
                 continue;
             };
             let bytes = spread.budget.sizes.get(&partition.group).copied().unwrap_or(0);
             step_bytes = step_bytes.saturating_add(bytes * planned.targets().count() as u64);
-            if step_bytes > limits.bytes_max && !moves.is_empty() {
-                return moves;
+            if step_bytes > limits.bytes_max && !reassignments.is_empty() {
+                return reassignments;
             }
-            moves.push(planned);
-            if moves.len() == limits.moves_max {
-                return moves;
+            reassignments.push(planned);
+            if reassignments.len() == limits.reassignments_max {
+                return reassignments;
             }
         }
     }
-    moves
+    reassignments
 }
 
 /// What a complete placement is in this cluster.
@@ -150,13 +151,13 @@ impl<'a> Marked<'a> {
         marked.filter(move |(_, partition)| !standard.is_met(&partition.wanted_nodes(), replicas))
     }
 
-    fn next_move(
+    fn next_reassignment(
         &self,
         number: usize,
         partition: &Partition,
         able: &[NodeId],
         spread: &mut Spread<'_>,
-    ) -> Option<PlannedMove> {
+    ) -> Option<PlannedReassignment> {
         let group = partition.group;
         let from = partition.wanted_nodes();
         let has_space = |node: &NodeId| spread.budget.stays_within(FILL_MAX, group, *node);
@@ -170,12 +171,12 @@ impl<'a> Marked<'a> {
             let leader = (!has_spare).then(|| able[turn % able.len()]);
             let to = spread.grown(partition, replicas, leader, &free)?;
             let reason = "the topic was created with too few nodes".to_owned();
-            return Some(PlannedMove { group, from, to, reason });
+            return Some(PlannedReassignment { group, from, to, reason });
         }
         let mut to = from.clone();
         spread.widen(group, &mut to, &free).then(|| {
             let reason = "the partition was created while a rack was missing".to_owned();
-            PlannedMove { group, from, to, reason }
+            PlannedReassignment { group, from, to, reason }
         })
     }
 }

@@ -104,7 +104,7 @@ proptest! {
         let mut spread = Spread::of(&image, Budget::default());
         let recovered = partitions.iter().filter_map(|old| spread.without_dead(old, all[0], &all[1..]));
         let racks = Racks::of(&image);
-        for nodes in balanced.moves.into_iter().map(|planned| planned.to).chain(recovered) {
+        for nodes in balanced.reassignments.into_iter().map(|planned| planned.to).chain(recovered) {
             prop_assert_eq!(distinct(&nodes), 3);
             prop_assert!(racks.count(&nodes) >= racks.count(&all[..3]));
         }

@@ -99,7 +99,7 @@ async fn rereplicate(
         if !is_source(leader).await {
             return Ok(false);
         }
-        let began = found.partition.move_began();
+        let began = found.partition.reassignment_began();
         broker.submit(Command::RenewReplica { group, replica: report.replica, began }).await?;
     } else {
         let Some(mut left) = Stalled::of(image, survey, group, Some(own)) else { return Ok(false) };

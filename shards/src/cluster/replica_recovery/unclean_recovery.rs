@@ -1,7 +1,7 @@
 //! Lets partitions go on that have lost their majority: with the best replica that runs, or empty. Any shard.
 //!
 //! The metadata name the replica that stays, and give all others new ids. That replica makes itself the only voter,
-//! and the new ones are filled as in any move (`membership/reassignments.rs`). Records may be lost, so the callers
+//! and the new ones are filled as in any reassignment (`membership/reassignments.rs`). Records may be lost, so the callers
 //! need an operator's consent, unless [`Stalled::may_lose`] is false.
 
 use std::cmp::Reverse;
@@ -70,19 +70,19 @@ impl Stalled {
         let is_behind = best.is_some_and(|(_, best)| {
             running.clone().any(|(_, it)| it.last_entry > best.last_entry)
         });
-        // A majority has every acknowledged record. During a move it is not known who has voted.
+        // A majority has every acknowledged record. During a reassignment it is not known who has voted.
         let is_missing_majority = 2 * (replicas.len() - running.count()) > replicas.len();
         let is_corrupt = best.is_some_and(|(_, report)| report.condition != Condition::Intact);
         Some(Stalled {
             topic: found.topic.name.clone(),
             number: found.number,
             group,
-            began: found.partition.move_began(),
+            began: found.partition.reassignment_began(),
             keep: best.map(|(node, _)| node),
             may_lose: is_missing_majority
                 || is_behind
                 || is_corrupt
-                || found.partition.moving.is_some(),
+                || found.partition.reassignment.is_some(),
             replicas,
         })
     }

@@ -24,7 +24,7 @@ pub(super) struct Cluster {
 }
 
 pub(super) struct Group {
-    /// The nodes with a usable replica. Those that a move adds or removes may have no vote.
+    /// The nodes with a usable replica. Those that a reassignment adds or removes may have no vote.
     pub nodes: Vec<NodeId>,
     /// The nodes whose replica is offline.
     pub offline: Vec<NodeId>,
@@ -32,7 +32,7 @@ pub(super) struct Group {
     pub in_sync: Vec<NodeId>,
     pub leader: Option<NodeId>,
     pub voters: usize,
-    /// The number of voters before or after a move, whichever is higher.
+    /// The number of voters before or after a reassignment, whichever is higher.
     pub usual_voters: usize,
     /// `min.insync.replicas`.
     pub minimum: usize,
@@ -214,8 +214,8 @@ mod tests {
 
     #[test]
     fn a_copy_does_not_make_a_single_replica_tolerant() {
-        let mut moving = group("Sl", 1);
-        (moving.1.voters, moving.1.usual_voters) = (1, 1);
-        assert_eq!(described(&moving), "Unavoidable");
+        let mut reassigning = group("Sl", 1);
+        (reassigning.1.voters, reassigning.1.usual_voters) = (1, 1);
+        assert_eq!(described(&reassigning), "Unavoidable");
     }
 }

@@ -61,7 +61,7 @@ impl Reservation {
     ) -> bool {
         let (image, groups) = (broker.image(), broker.groups());
         let grants = &image.stops().grants;
-        if grants.is_empty() || broker.shard().is_mutated(Mutation::MoveIgnoresGrant) {
+        if grants.is_empty() || broker.shard().is_mutated(Mutation::ReassignmentIgnoresGrant) {
             return true;
         }
         let followers = groups.followers(group);

@@ -141,11 +141,11 @@ impl Risks {
         let is_concerned = |partition: &Partition| {
             partition.replicas.iter().any(|replica| cluster.stopping.contains(&replica.node))
         };
-        let mut moving = Vec::from_iter(image.tally().moving.iter().copied());
-        moving.retain(|it| {
+        let mut reassigning = Vec::from_iter(image.tally().reassigning.iter().copied());
+        reassigning.retain(|it| {
             image.partition_by_group(*it).is_some_and(|it| is_concerned(it.partition))
         });
-        let survey = Survey::of(broker, image, &moving).await;
+        let survey = Survey::of(broker, image, &reassigning).await;
         let [mut unavoidable, mut unresolvable, mut avoidable] = <[Affected; 3]>::default();
         let mut causes = BTreeSet::new();
         let all = image.topics().flat_map(|topic| {
@@ -216,7 +216,7 @@ fn group_of(broker: &Broker, image: &Image, partition: &Partition, survey: &Surv
     let all = partition.replicas.iter().map(|replica| replica.node);
     let (offline, nodes) = all.partition(|node| broker.nodes().is_offline(*node, group));
     let usual_voters =
-        partition.moving.as_ref().map_or(voters, |it| it.from.len().max(it.to.len()));
+        partition.reassignment.as_ref().map_or(voters, |it| it.from.len().max(it.to.len()));
     let minimum = minimum_of(broker, image, group);
     Group { nodes, offline, in_sync, leader, voters, usual_voters, minimum }
 }

@@ -74,7 +74,7 @@ pub(crate) async fn follow(broker: Broker, throttle: Rc<RefCell<Throttle>>) {
 }
 
 impl Throttle {
-    /// Covers the moves of a new image at once. To be called before any of them begins.
+    /// Covers the reassignments of a new image at once. To be called before any of them begins.
     pub(crate) fn cover(&mut self, broker: &Broker) {
         if self.version != broker.image().version() {
             self.divide(broker);
@@ -86,9 +86,10 @@ impl Throttle {
         if std::mem::replace(&mut self.version, image.version()) != image.version() {
             self.kafka = kafka::configured(&image, broker.node_id());
         }
-        let of_moves = [settings::of_rebalance(&image), settings::of_balancer(broker, &image)];
+        let of_reassignments =
+            [settings::of_rebalance(&image), settings::of_balancer(broker, &image)];
         let of_kafka = self.kafka.iter().map(|setting| setting.limit(broker, &image));
-        let limits = Vec::from_iter(of_moves.into_iter().flatten().chain(of_kafka));
+        let limits = Vec::from_iter(of_reassignments.into_iter().flatten().chain(of_kafka));
         let (ended, before) = (std::mem::take(&mut self.rates), std::mem::take(&mut self.produced));
         let is_here = |group: &GroupId| broker.shard_of(*group) == broker.shard().id();
         let leads = |group: &GroupId| is_here(group) && sends(broker, *group);

@@ -72,9 +72,9 @@ pub(super) fn events(command: &Command, image: &Image) -> Vec<Option<Event>> {
         Command::SetFeatureLevel { level } => of_level("metadata.version", (*level).into()),
         Command::SetFormatLevel { level } => of_level("chronik.version", (*level).into()),
         Command::Restore { step } => return Vec::from_iter(of_restore(step).map(Some)),
-        Command::MoveReplicas { .. }
-        | Command::FinishMove { .. }
-        | Command::LimitMoves { .. }
+        Command::ReassignPartitions { .. }
+        | Command::FinishReassignment { .. }
+        | Command::LimitReassignments { .. }
         | Command::RenewReplica { .. }
         | Command::RecoverPartitions { .. }
         | Command::AllocateProducerIds { .. }

@@ -76,7 +76,7 @@ struct Inner {
     applied: (Index, Term),
     /// Every shard has confirmed the image of this index.
     published: (Index, Term),
-    /// The last `MoveReplicas` command that this replica has proposed.
+    /// The last `ReassignPartitions` command that this replica has proposed.
     reassigned: Option<Placed>,
     leading: bool,
     term: Term,

@@ -114,13 +114,16 @@ pub(crate) async fn reassign(
     if !is_current {
         return Err(SubmitError::Unavailable("earlier changes are not applied yet".to_owned()));
     }
-    let command = Command::MoveReplicas { partitions }.encode(broker.shard().wall_ms());
+    let command = Command::ReassignPartitions { partitions }.encode(broker.shard().wall_ms());
     let placed = propose(&controller, &command, true);
     controller.outcome(placed.map_err(|error| SubmitError::Unavailable(error.to_string()))?).await
 }
 
 fn is_reassignment(command: &Command) -> bool {
-    matches!(command, Command::MoveReplicas { .. } | Command::Balance(BalanceStep::Begin { .. }))
+    matches!(
+        command,
+        Command::ReassignPartitions { .. } | Command::Balance(BalanceStep::Begin { .. })
+    )
 }
 
 fn propose(
@@ -168,8 +171,8 @@ fn needs_trust(command: &Command) -> bool {
         | Command::AllocateProducerIds { .. }
         | Command::SetFeatureLevel { .. }
         | Command::ReserveEpochs { .. }
-        | Command::MoveReplicas { .. }
-        | Command::FinishMove { .. }
+        | Command::ReassignPartitions { .. }
+        | Command::FinishReassignment { .. }
         | Command::Decommission { .. }
         | Command::KeepOnly { .. }
         | Command::SetFormatLevel { .. }
@@ -177,7 +180,7 @@ fn needs_trust(command: &Command) -> bool {
         | Command::RenewReplica { .. }
         | Command::RecoverPartitions { .. }
         | Command::StandBy { .. }
-        | Command::LimitMoves { .. }
+        | Command::LimitReassignments { .. }
         | Command::OnShards { .. }
         | Command::Restore { .. }
         | Command::MarkBackup { .. }

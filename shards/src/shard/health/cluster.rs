@@ -141,7 +141,7 @@ fn of_replication_factors(broker: &Broker, image: &Image) -> Vec<Problem> {
     let view = BrokerView::new(&broker.options().settings, image);
     let has = |topic: &Topic, count: usize| {
         let wanted =
-            |it: &Partition| it.moving.as_ref().map_or(it.replicas.len(), |it| it.to.len());
+            |it: &Partition| it.reassignment.as_ref().map_or(it.replicas.len(), |it| it.to.len());
         topic.partitions.iter().any(|it| wanted(it) == count)
     };
     let problem = |kind, is_affected: &dyn Fn(&Topic) -> bool, effect: &str| {

@@ -126,7 +126,7 @@ fn visit(groups: &Groups, cluster: &ClusterView, image: &Image, group: GroupId, 
 /// Raft messages go only to the replicas in the image, so no quiesced group depends on any other.
 fn may_be_on(image: &Image, group: GroupId, node: NodeId) -> bool {
     let found = image.partition_by_group(group);
-    found.is_none_or(|found| found.partition.is_on(node) || found.partition.moving.is_some())
+    found.is_none_or(|found| found.partition.is_on(node) || found.partition.reassignment.is_some())
 }
 
 fn leader(groups: &Groups, cluster: &ClusterView, group: GroupId) -> Option<NodeId> {

@@ -243,7 +243,7 @@ async fn ask_all(broker: &Broker, log: &PartitionLog) -> Option<Others> {
     for replica in replicas.iter().filter(|replica| replica.id != own) {
         let (node, id) = (replica.node, replica.id.0);
         let progress = ask(broker, group, replica).await.unwrap_or_default();
-        // A replica gets no entries until a move has added it to the group.
+        // A replica gets no entries until a reassignment has added it to the group.
         let is_member = members.voters.contains(&id) || members.learners.contains(&id);
         let is_able = nodes.is_alive(node) && !nodes.is_full(node) && !progress.lacks_space;
         if is_member && is_able && !nodes.is_offline(node, group) {

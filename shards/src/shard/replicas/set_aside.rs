@@ -93,7 +93,7 @@ fn is_recovered(
     let began_empty = partition.first_voters.iter().all(|id| *id > former.owner.replica);
     // Either of two replicas has every acknowledged record, but the successor of one does not.
     let is_pair = partition.replicas.len() == 2
-        && partition.moving.as_ref().is_some_and(|it| it.from == it.to);
+        && partition.reassignment.as_ref().is_some_and(|it| it.from == it.to);
     let successor = partition.replica_on(broker.node_id()).map(|it| it.id);
     let ruler = image.ruler(partition.group);
     began_empty || ruler.is_some_and(|it| !is_pair || Some(it.replica) == successor)
@@ -262,7 +262,10 @@ fn is_due(broker: &Broker, partition: &Partition) -> bool {
     let lacks_space =
         || broker.partition(partition.group).is_some_and(|it| it.borrow().log().lacks_space());
     let is_filling_up = !broker.nodes().has_space(broker.node_id(), Margin::Least);
-    partition.moving.is_none() || broker.directories().is_full() || is_filling_up || lacks_space()
+    partition.reassignment.is_none()
+        || broker.directories().is_full()
+        || is_filling_up
+        || lacks_space()
 }
 
 /// Whether a majority of the voters has all entries, and has just read its segments without an error.

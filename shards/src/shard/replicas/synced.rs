@@ -30,7 +30,7 @@ fn lagging_in<'a>(
     let image = broker.image();
     // The vote of a new replica may wait for the end of a grant, which waits for this node to sync.
     let has_grant = image.stops().grants.contains_key(&own);
-    let counts_added = |group| counts_added && !image.balancing().is_moving(&image, group);
+    let counts_added = |group| counts_added && !image.balancing().is_reassigning(&image, group);
     let all = topics.flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(number, partition)| AddressedPartition {
             topic,
@@ -43,9 +43,9 @@ fn lagging_in<'a>(
             .partition
             .replica_on(own)
             .is_some_and(|replica| !(has_grant && it.partition.is_new(replica)))
-            && it.partition.moving.as_ref().is_none_or(|moving| {
-                moving.to.contains(&own)
-                    && (moving.from.contains(&own) || counts_added(it.partition.group))
+            && it.partition.reassignment.as_ref().is_none_or(|reassignment| {
+                reassignment.to.contains(&own)
+                    && (reassignment.from.contains(&own) || counts_added(it.partition.group))
             });
         let group = it.partition.group;
         is_wanted && broker.cluster().led_in(group).is_none() && broker.nodes().lags_behind(group)

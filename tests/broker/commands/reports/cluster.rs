@@ -38,7 +38,7 @@ fn operate(is_secured: bool) {
     assert_eq!([&ready["ready"], &ready["over_http"]], [true, true]);
 
     status(&site);
-    slow_move(&site);
+    slow_reassignment(&site);
     let mut moved = Value::Null;
     eventually("the new replica leads", || {
         let ended = site.run("cluster transfer-leader --topic orders --to 2 --output json");
@@ -99,8 +99,8 @@ fn status(site: &Site) {
     }
 }
 
-/// The rate holds a move up until a terminal has shown its bar, while another command follows it in a pipe.
-fn slow_move(site: &Site) {
+/// The rate holds a reassignment up until a terminal has shown its bar, while another command follows it in a pipe.
+fn slow_reassignment(site: &Site) {
     let planned = site.json("cluster rebalance --replication-factor 2 --dry-run", 0);
     assert_fields(&planned, REBALANCE);
     assert_fields(&planned["replicas"][0], "topic partition from to bytes");
@@ -108,8 +108,8 @@ fn slow_move(site: &Site) {
         site.command("cluster rebalance --replication-factor 2 --rate 16Ki/s --output json");
     let in_pipe = std::thread::spawn(move || output(&mut in_pipe));
     eventually("the replica is being copied", || {
-        let moves = &site.json("cluster status", 0)["moves"];
-        moves["partitions"] == 1 && moves["moves"][0]["waits_for"].is_null()
+        let reassignments = &site.json("cluster status", 0)["moves"];
+        reassignments["partitions"] == 1 && reassignments["moves"][0]["waits_for"].is_null()
     });
     let mut terminal = Terminal::run(&site.command("cluster rebalance --output json"));
     terminal.wait_for(" left, 1 part");

@@ -67,9 +67,9 @@ fn refusals(nodes: &mut Nodes) {
     for (what, replicas) in
         [("no node", &[][..]), ("an unknown node", &[1, 9]), ("a node twice", &[1, 1])]
     {
-        ask_each(nodes, &format!("move to {what}"), 1, moving(TOPIC, Some(replicas)));
+        ask_each(nodes, &format!("move to {what}"), 1, reassignment(TOPIC, Some(replicas)));
     }
-    ask_each(nodes, "cancel no move", 1, moving(TOPIC, None));
+    ask_each(nodes, "cancel no move", 1, reassignment(TOPIC, None));
     ask_each(nodes, "unregister nobody", 0, message!(UnregisterBrokerRequest { broker_id: 9 }));
     for election_type in [0i8, 1] {
         let asked = message!(elect_leaders_request::TopicPartitions {
@@ -87,7 +87,7 @@ fn refusals(nodes: &mut Nodes) {
     }
 }
 
-fn moving(topic: &str, replicas: Option<&[i32]>) -> AlterPartitionReassignmentsRequest {
+fn reassignment(topic: &str, replicas: Option<&[i32]>) -> AlterPartitionReassignmentsRequest {
     let partitions = vec![ReassignablePartition::default().with_replicas(replicas.map(brokers))];
     let topics = vec![message!(ReassignableTopic { name: topic, partitions: partitions })];
     message!(AlterPartitionReassignmentsRequest { topics: topics, timeout_ms: TIMEOUT_MS })
@@ -102,7 +102,7 @@ fn topic(nodes: &mut Nodes, asked: usize) {
     nodes[asked].ask("add a partition", 3, |_| {
         message!(CreatePartitionsRequest { topics: vec![grown.clone()], timeout_ms: TIMEOUT_MS })
     });
-    nodes[asked].ask("move", 1, |_| moving(name, Some(&[2, 3])));
+    nodes[asked].ask("move", 1, |_| reassignment(name, Some(&[2, 3])));
     await_replicas(nodes, name, &[&[2, 3], &[3, 1]]);
     let named = message!(describe_log_dirs_request::DescribableLogDirTopic {
         topic: name,

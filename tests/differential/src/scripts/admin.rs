@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
-    alter_partition_reassignments_request as moving, create_acls_request, delete_acls_request,
-    describe_client_quotas_request as quota_filter, describe_log_dirs_request,
+    alter_partition_reassignments_request as reassignment, create_acls_request,
+    delete_acls_request, describe_client_quotas_request as quota_filter, describe_log_dirs_request,
     describe_quorum_request, describe_user_scram_credentials_request, elect_leaders_request,
     list_partition_reassignments_request, update_features_request,
 };
@@ -103,9 +103,9 @@ fn reassignments(pair: &mut Pair) {
             replicas.map(|replicas| replicas.iter().copied().map(BrokerId).collect::<Vec<_>>());
         message!(AlterPartitionReassignmentsRequest {
             timeout_ms: TIMEOUT_MS,
-            topics: vec![message!(moving::ReassignableTopic {
+            topics: vec![message!(reassignment::ReassignableTopic {
                 name: topic,
-                partitions: vec![message!(moving::ReassignablePartition {
+                partitions: vec![message!(reassignment::ReassignablePartition {
                     partition_index: partition,
                     replicas: replicas,
                 })],

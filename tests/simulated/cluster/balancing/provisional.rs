@@ -65,7 +65,7 @@ fn rack_counts(cluster: &Cluster, topic: &'static str) -> Vec<usize> {
     placement(cluster, topic).iter().map(racks).collect()
 }
 
-/// Waits until the balancer, which is off, has neither a mark to remove nor a move to make.
+/// Waits until the balancer, which is off, has neither a mark to remove nor a reassignment to make.
 fn await_completion(cluster: &Cluster) {
     cluster.sim.run_for(45 * SECOND);
     cluster.ask(async |client| {

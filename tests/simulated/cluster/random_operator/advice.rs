@@ -64,8 +64,8 @@ impl Operator {
 
     /// Recovers the partitions that have no majority, if all members respond.
     fn recover(&mut self) {
-        let moves = self.http("GET", "/cluster/moves".to_owned());
-        if !moves.contains("partition recover") {
+        let reassignments = self.http("GET", "/cluster/moves".to_owned());
+        if !reassignments.contains("partition recover") {
             return;
         }
         for topic in [TOPIC, OTHER, PROBE, "__consumer_offsets"] {
@@ -132,7 +132,7 @@ impl Operator {
             let lines = view.partitions.iter().map(|it| format!("\n{it:?}"));
             seen = format!("{status}{}", lines.collect::<String>());
         }
-        let moves = self.http("GET", "/cluster/moves".to_owned());
+        let reassignments = self.http("GET", "/cluster/moves".to_owned());
         let health = |node| {
             self.http_at(node, "GET", "/health".to_owned())
                 .lines()
@@ -142,7 +142,7 @@ impl Operator {
         };
         let health: Vec<String> = self.nodes().into_iter().map(health).collect();
         Err(format!(
-            "STUCK: the cluster does not become whole: {seen}\n{moves}\n{}",
+            "STUCK: the cluster does not become whole: {seen}\n{reassignments}\n{}",
             health.join("\n")
         ))
     }

@@ -30,7 +30,7 @@ struct Watch {
 impl Watch {
     /// Returns whether a replica has moved since the last view.
     fn follow(&mut self, view: &View) -> Result<bool, String> {
-        let moves = self.left.len();
+        let reassignments = self.left.len();
         for partition in &view.partitions {
             // A view can fall between the two requests from which it is made.
             let now =
@@ -56,7 +56,7 @@ impl Watch {
             self.left.extend(before.difference(&now).map(|node| (name.clone(), *node)));
             *before = now;
         }
-        Ok(self.left.len() > moves)
+        Ok(self.left.len() > reassignments)
     }
 }
 

@@ -127,9 +127,10 @@ impl Operator {
                 .with_unknown_tagged_field(spares::TAG, Bytes::new());
             Some((quorum, client.ask(node, &all, 12).await.ok()?.topics))
         })?;
-        let moves = self.http_at(node, "GET", "/cluster/moves".to_owned());
-        let moves: Value = serde_json::from_str(moves.split_once("\r\n\r\n")?.1).ok()?;
-        let moves = moves["moves"].as_array().filter(|_| quorum.error_code == 0)?;
+        let reassignments = self.http_at(node, "GET", "/cluster/moves".to_owned());
+        let reassignments: Value =
+            serde_json::from_str(reassignments.split_once("\r\n\r\n")?.1).ok()?;
+        let reassignments = reassignments["moves"].as_array().filter(|_| quorum.error_code == 0)?;
         let ids = |nodes: &[BrokerId], spare: Option<Spare>| {
             nodes
                 .iter()
@@ -143,8 +144,9 @@ impl Operator {
             let name = topic.name.unwrap_or_default().to_string();
             for it in topic.partitions {
                 let number = it.partition_index as usize;
-                let moving =
-                    moves.iter().find(|it| it["topic"] == *name && it["partition"] == number);
+                let reassignment = reassignments
+                    .iter()
+                    .find(|it| it["topic"] == *name && it["partition"] == number);
                 partitions.push(Placed {
                     topic: name.clone(),
                     number,
@@ -153,7 +155,8 @@ impl Operator {
                     replicas: ids(&it.replica_nodes, Spare::of(&it)),
                     has_spare: Spare::of(&it).is_some(),
                     in_sync: ids(&it.isr_nodes, Spare::of(&it).filter(|spare| spare.is_in_sync)),
-                    target: moving.and_then(|it| serde_json::from_value(it["to"].clone()).ok()),
+                    target: reassignment
+                        .and_then(|it| serde_json::from_value(it["to"].clone()).ok()),
                 });
             }
         }

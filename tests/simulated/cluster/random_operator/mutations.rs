@@ -170,6 +170,6 @@ fn mutation_brief_silence_counts_as_down() {
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_move_ignores_grant() {
-    reveal_by_stops(Mutation::MoveIgnoresGrant);
+fn mutation_reassignment_ignores_grant() {
+    reveal_by_stops(Mutation::ReassignmentIgnoresGrant);
 }

@@ -19,9 +19,9 @@ impl Operator {
             let view = self.calm()?;
             let faulty = self.any_node();
             // Beside a faulty node with many partitions, hardly any stop would be allowed. It gets the
-            // probes first, because a move onto it would not advance.
-            self.move_off(faulty, view.partitions.iter().filter(|it| it.topic != PROBE));
-            self.move_onto(faulty, faulty);
+            // probes first, because a reassignment onto it would not advance.
+            self.reassign_off(faulty, view.partitions.iter().filter(|it| it.topic != PROBE));
+            self.reassign_onto(faulty, faulty);
             let mut view = self.calm()?;
             view.partitions.retain(|it| it.topic == PROBE && it.replicas.len() >= 3);
             // They may move to any node.
@@ -58,9 +58,9 @@ impl Operator {
     /// Asks for the stop of a node, and carries it out a little later if the response allows it.
     fn follow_decision(&mut self, view: &View, faulty: usize) -> Result<(), String> {
         let node = self.any_node();
-        let moves_at = self.stage.below(0, 4);
-        if moves_at == 0 {
-            self.move_onto(node, faulty);
+        let reassigns_at = self.stage.below(0, 4);
+        if reassigns_at == 0 {
+            self.reassign_onto(node, faulty);
         }
         let stalled = [None, Some(node), Some(self.any_node())][self.stage.below(0, 2) as usize];
         let (sim, stalled) =
@@ -81,8 +81,8 @@ impl Operator {
         if !decision.contains(r#""allowed":true"#) || !self.stage.cluster.is_running(node) {
             return Ok(());
         }
-        if moves_at > 1 {
-            self.move_onto(node, faulty);
+        if reassigns_at > 1 {
+            self.reassign_onto(node, faulty);
         }
         self.stage.run_for(1, 5_000)?;
         let served = Vec::from_iter(view.partitions.iter().filter(|it| self.accepts(it, OUTAGE)));
@@ -94,7 +94,7 @@ impl Operator {
     }
 
     /// Reassigns the probes to three nodes, among which are the two that they must not both rely on.
-    fn move_onto(&mut self, stopping: usize, faulty: usize) {
+    fn reassign_onto(&mut self, stopping: usize, faulty: usize) {
         for partition in 0..2 {
             let mut nodes = BTreeSet::from([stopping as i32, faulty as i32]);
             while nodes.len() < 3 {
@@ -105,7 +105,7 @@ impl Operator {
     }
 
     /// Reassigns the visible replicas of a node, as far as there are other nodes for them.
-    fn move_off<'a>(&mut self, node: usize, partitions: impl Iterator<Item = &'a Placed>) {
+    fn reassign_off<'a>(&mut self, node: usize, partitions: impl Iterator<Item = &'a Placed>) {
         for partition in partitions.filter(|partition| partition.replicas.contains(&node)) {
             let shown =
                 &partition.replicas[..partition.replicas.len() - usize::from(partition.has_spare)];
@@ -130,7 +130,7 @@ impl Operator {
         {
             return Ok(());
         }
-        self.move_off(node, view.partitions.iter());
+        self.reassign_off(node, view.partitions.iter());
         self.calm()?;
         self.stage.cluster.stop(node);
         let asked = others[0];

@@ -13,7 +13,7 @@ use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{DescribeClusterResponse, MetadataResponse};
 use rt::Shard;
-use shards::http::documents::{ClusterStatus, Member, Moves, NodeStatus, Verbatim};
+use shards::http::documents::{ClusterStatus, Member, NodeStatus, Reassignments, Verbatim};
 
 use super::progress;
 use crate::cli::client::connect::{bootstrap, on_shard, open};
@@ -58,7 +58,7 @@ struct Status {
     partitions: Vec<Partition>,
     /// The response of `GET /cluster/status`. Empty if there is none.
     http: ClusterStatus,
-    moves: Option<Verbatim<Moves>>,
+    moves: Option<Verbatim<Reassignments>>,
 }
 
 struct Node {
@@ -99,7 +99,7 @@ impl Status {
         cluster: &DescribeClusterResponse,
         topics: &MetadataResponse,
         http: ClusterStatus,
-        moves: Option<Verbatim<Moves>>,
+        reassignments: Option<Verbatim<Reassignments>>,
     ) -> Status {
         let partitions = topics.topics.iter().flat_map(|topic| {
             let name = topic.name.clone().unwrap_or_default().to_string();
@@ -114,7 +114,7 @@ impl Status {
         nodes.sort_by_key(|node| node.id);
         nodes.extend(http.nodes.iter().filter(|it| !it.joined).map(Node::missing));
         let (cluster_id, controller_id) = (cluster.cluster_id.to_string(), cluster.controller_id.0);
-        Status { cluster_id, controller_id, nodes, partitions, http, moves }
+        Status { cluster_id, controller_id, nodes, partitions, http, moves: reassignments }
     }
 
     /// Whether clients can use all partitions, as far as is known.
@@ -264,11 +264,11 @@ async fn status(shard: Shard, bootstrap: String) -> Result<Status, Failure> {
                         body = http::read(&shard, other, "/cluster/status").await;
                     }
                 }
-                let moves = match body {
+                let reassignments = match body {
                     None => None,
                     Some(_) => progress::ask(&shard, &places, "").await,
                 };
-                return Ok(Status::new(&cluster, &topics, body.unwrap_or_default(), moves));
+                return Ok(Status::new(&cluster, &topics, body.unwrap_or_default(), reassignments));
             }
             (Err(failure), Some(first)) => first.details.extend(failure.details),
             (Err(failure), none) => *none = Some(failure),

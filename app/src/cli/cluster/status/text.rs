@@ -35,7 +35,7 @@ pub(crate) fn of(status: &Status) -> String {
         out += &balancer::summary("\nbalancer", running);
     }
     out + &racks::of(&status.http)
-        + &moves(status)
+        + &reassignments(status)
         + &lacking(status)
         + &problems(status)
         + &warnings(status)
@@ -117,10 +117,12 @@ fn warnings(Status { http, .. }: &Status) -> String {
 }
 
 /// A paragraph about the replicas that move.
-fn moves(Status { moves, .. }: &Status) -> String {
-    let Some(moves) = moves.as_ref().filter(|it| it.partitions > 0) else { return String::new() };
-    let (partitions, left) = (moves.partitions, progress::bytes(moves.bytes_left));
-    let waiting = progress::waiting(moves);
+fn reassignments(Status { moves: reassignments, .. }: &Status) -> String {
+    let Some(reassignments) = reassignments.as_ref().filter(|it| it.partitions > 0) else {
+        return String::new();
+    };
+    let (partitions, left) = (reassignments.partitions, progress::bytes(reassignments.bytes_left));
+    let waiting = progress::waiting(reassignments);
     format!("\nthe replicas of {partitions} partitions move or are refilled, with {left} to go\n{waiting}")
 }
 

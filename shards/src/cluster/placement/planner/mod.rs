@@ -1,7 +1,7 @@
 //! Plans which replicas and leaderships move where, for `cluster rebalance` and for the balancer.
 //!
 //! The caller chooses [`Goal`]s and a [`Pace`]. All goals work on one model of the cluster, [`Plan`],
-//! and `rules.rs` decides which moves any of them may make. `counts.rs` and `shares.rs` have the goals.
+//! and `rules.rs` decides which reassignments any of them may make. `counts.rs` and `shares.rs` have the goals.
 //! Pure; any thread.
 
 mod amounts;
@@ -13,7 +13,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::balancing::PlannedMove;
+use metadata::balancing::PlannedReassignment;
 use metadata::{Assignment, GroupId, Image, NodeId, Partition, Topic};
 use net::text::counted;
 
@@ -71,12 +71,12 @@ pub(crate) enum Pace {
     /// An operator has asked for the whole plan, and any topic may move.
     AtOnce,
     /// One step of many, which nobody watches. It moves a partition at most once, and has more rules.
-    Step { moves_max: usize, bytes_max: u64, now_ms: i64 },
+    Step { reassignments_max: usize, bytes_max: u64, now_ms: i64 },
 }
 
 pub(crate) struct Planned {
-    pub moves: Vec<PlannedMove>,
-    /// The largest deviation from a share that is left after the moves, if it exceeds the tolerance.
+    pub reassignments: Vec<PlannedReassignment>,
+    /// The largest deviation from a share that is left after the reassignments, if it exceeds the tolerance.
     pub imbalance: Option<String>,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct Planned {
 #[error("the nodes have too little free disk space for the new replicas of {}; nothing was changed", counted(*.0, "partition"))]
 pub(crate) struct NoSpace(usize);
 
-/// The cluster as it will be after the moves that were planned so far.
+/// The cluster as it will be after the reassignments that were planned so far.
 struct Plan<'a> {
     pace: Pace,
     spread: Spread<'a>,
@@ -171,12 +171,12 @@ pub(crate) fn plan(facts: Facts<'_>, goals: &[Goal], pace: Pace) -> Result<Plann
     let planned = |(place, reason): (usize, String)| {
         let Item { partition, nodes, .. } = &plan.items[place];
         let (group, from, to) = (partition.group, partition.wanted_nodes(), nodes.clone());
-        (from != to).then_some(PlannedMove { group, from, to, reason })
+        (from != to).then_some(PlannedReassignment { group, from, to, reason })
     };
-    Ok(Planned { moves: plan.moved.into_iter().filter_map(planned).collect(), imbalance })
+    Ok(Planned { reassignments: plan.moved.into_iter().filter_map(planned).collect(), imbalance })
 }
 
-/// What a move takes from one node to another.
+/// What a reassignment takes from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Replica,
@@ -225,8 +225,8 @@ impl<'a> Plan<'a> {
     fn is_complete(&self) -> bool {
         match self.pace {
             Pace::AtOnce => false,
-            Pace::Step { moves_max, bytes_max, .. } => {
-                self.moved.len() >= moves_max || self.copied_bytes >= bytes_max
+            Pace::Step { reassignments_max, bytes_max, .. } => {
+                self.moved.len() >= reassignments_max || self.copied_bytes >= bytes_max
             }
         }
     }
@@ -292,7 +292,7 @@ fn items<'a>(facts: &Facts<'a>, pace: Pace) -> Vec<Item<'a>> {
                 leader_racks: LeaderRacks::of_topic(image, Some(topic)),
                 minimum: demandable(image, partition.group, minimum),
                 load: load.copied().unwrap_or_default(),
-                can_move: load.is_some() && partition.moving.is_none() && exclusion.is_none(),
+                can_move: load.is_some() && partition.reassignment.is_none() && exclusion.is_none(),
             };
             items.push((number, item));
         }

@@ -1,12 +1,12 @@
-//! Which moves a plan may make, whatever its goal: none leaves the cluster worse than it was.
+//! Which reassignments a plan may make, whatever its goal: none leaves the cluster worse than it was.
 //!
-//! No move puts a partition into fewer racks, ends a topic's tolerance of the loss of a rack, exceeds
+//! No reassignment puts a partition into fewer racks, ends a topic's tolerance of the loss of a rack, exceeds
 //! the budget, or nearly fills a node in order to relieve one that has space. The balancer's steps also
-//! keep `leader.racks`, keep disks below [`FILL_MAX`], and do not undo recent moves. Pure; any thread.
+//! keep `leader.racks`, keep disks below [`FILL_MAX`], and do not undo recent reassignments. Pure; any thread.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::balancing::{PlannedMove, TOPIC_KEY};
+use metadata::balancing::{PlannedReassignment, TOPIC_KEY};
 use metadata::{GroupId, Image, NodeId, Topic};
 
 use super::{Item, Kind, Node, Pace, Plan};
@@ -17,9 +17,9 @@ pub const BENCH_PREFIX: &str = "chronik-bench-";
 /// The balancer fills this part of a node's disks, unless the others are fuller. The rest is for growth
 /// and for the replicas of a dead node. With less, nodes with small disks would carry less.
 pub(crate) const FILL_MAX: f64 = 0.7;
-/// Nothing returns to a node within this time, so a load that alternates causes one move an hour.
+/// Nothing returns to a node within this time, so a load that alternates causes one reassignment an hour.
 pub(super) const NO_RETURN_MS: i64 = 3_600_000;
-/// Balancing counts as continuing for this long after a move, which spans the pause between two steps.
+/// Balancing counts as continuing for this long after a reassignment, which spans the pause between two steps.
 const CONTINUES_MS: i64 = 2 * 60_000;
 
 /// Why the balancer leaves a topic alone. The text follows "the topic".
@@ -42,7 +42,7 @@ pub(crate) fn exclusion(image: &Image, topic: &Topic) -> Option<Exclusion> {
     }
 }
 
-/// The balancer's recent moves.
+/// The balancer's recent reassignments.
 #[derive(Default)]
 pub(super) struct History {
     /// The replicas and leaderships that have left a node.
@@ -58,15 +58,16 @@ pub(super) struct RackRisks<'a>(BTreeMap<(Option<usize>, &'a str), i64>);
 impl History {
     pub(crate) fn of(image: &Image, pace: Pace) -> History {
         let Pace::Step { now_ms, .. } = pace else { return History::default() };
-        let moves = || image.balancing().moves.iter();
-        let since = |ms| moves().filter(move |begun| now_ms.saturating_sub(begun.time_ms) < ms);
+        let reassignments = || image.balancing().reassignments.iter();
+        let since =
+            |ms| reassignments().filter(move |begun| now_ms.saturating_sub(begun.time_ms) < ms);
         let left = since(NO_RETURN_MS).filter_map(|begun| departure(&begun.planned)).collect();
         History { left, continues: since(CONTINUES_MS).next().is_some() }
     }
 }
 
-/// What has left which node in a move. A leader comes before the replica that succeeds it.
-fn departure(planned: &PlannedMove) -> Option<(Kind, GroupId, NodeId)> {
+/// What has left which node in a reassignment. A leader comes before the replica that succeeds it.
+fn departure(planned: &PlannedReassignment) -> Option<(Kind, GroupId, NodeId)> {
     let (node, _) = planned.from.iter().zip(&planned.to).find(|(old, new)| old != new)?;
     let kind = if planned.target().is_some() { Kind::Replica } else { Kind::Leader };
     Some((kind, planned.group, *node))

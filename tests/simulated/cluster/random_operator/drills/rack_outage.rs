@@ -49,11 +49,11 @@ impl Operator {
         for _ in 0..LOOKS_MAX {
             self.stage.run_for(500, 1_500)?;
             let Some(view) = self.view() else { continue };
-            let is_moving = view.partitions.iter().any(|it| it.target.is_some());
-            if !is_moving && !view.partitions.iter().any(is_concentrated) {
+            let is_reassigning = view.partitions.iter().any(|it| it.target.is_some());
+            if !is_reassigning && !view.partitions.iter().any(is_concentrated) {
                 return Ok(());
             }
-            if faults > 0 && (is_moving || self.stage.below(0, 30) == 0) {
+            if faults > 0 && (is_reassigning || self.stage.below(0, 30) == 0) {
                 faults -= 1;
                 let node = self.any_node();
                 self.note(format!("node {node} fails while partitions are to be spread"));

@@ -82,17 +82,17 @@ impl Cluster {
         sums
     }
 
-    fn balance(&mut self) -> Vec<PlannedMove> {
+    fn balance(&mut self) -> Vec<PlannedReassignment> {
         let mut all = Vec::new();
-        while let moves @ [_, ..] = &self.step(3)[..] {
-            all.extend_from_slice(moves);
+        while let reassignments @ [_, ..] = &self.step(3)[..] {
+            all.extend_from_slice(reassignments);
             assert!(all.len() < 10 * self.loads.len(), "the plans do not end");
         }
         all
     }
 
     /// Plans one step, and carries it out.
-    fn step(&mut self, moves_max: usize) -> Vec<PlannedMove> {
+    fn step(&mut self, reassignments_max: usize) -> Vec<PlannedReassignment> {
         let headroom = |(node, capacity): (&NodeId, &u64)| {
             let held_bytes = self.of(node.0)[1] as u64;
             let spare_bytes = capacity.saturating_sub(held_bytes);
@@ -106,16 +106,16 @@ impl Cluster {
         let mut able = Vec::from_iter(image.brokers().map(|node| node.id));
         able.retain(|node| !image.balancing().cordoned.contains(node));
         let facts = Facts { image, settings, loads: &self.loads, able: &able, full: &[], budget };
-        let pace = Pace::Step { moves_max, bytes_max: u64::MAX, now_ms: self.now_ms };
-        let moves = plan(facts, &Goal::OF_BALANCER, pace).unwrap().moves;
+        let pace = Pace::Step { reassignments_max, bytes_max: u64::MAX, now_ms: self.now_ms };
+        let reassignments = plan(facts, &Goal::OF_BALANCER, pace).unwrap().reassignments;
         self.now_ms += 1000;
-        let begin = Command::Balance(BalanceStep::Begin { moves: moves.clone() });
+        let begin = Command::Balance(BalanceStep::Begin { reassignments: reassignments.clone() });
         self.state.apply(begin, self.now_ms).unwrap();
         for partition in self.partitions() {
-            let (group, began) = (partition.group, partition.move_began());
-            self.state.apply(Command::FinishMove { group, began }, 0).unwrap();
+            let (group, began) = (partition.group, partition.reassignment_began());
+            self.state.apply(Command::FinishReassignment { group, began }, 0).unwrap();
         }
-        moves
+        reassignments
     }
 
     /// The part of a node's disk that is used.
@@ -145,7 +145,7 @@ proptest! {
     #[test]
     fn a_fourth_node_gets_its_share_with_few_copies(loads in loads(48..100)) {
         let mut cluster = Cluster::new(&[0, 1, 2, 3], 3, &loads);
-        let copies = cluster.balance().iter().filter_map(PlannedMove::target).count();
+        let copies = cluster.balance().iter().filter_map(PlannedReassignment::target).count();
         prop_assert!(copies as f64 <= 1.2 * 0.75 * loads.len() as f64, "{copies} copies");
         let nodes = [0, 1, 2, 3].map(|node| cluster.of(node));
         for quantity in 0..3 {
@@ -166,7 +166,7 @@ proptest! {
         let mut left = BTreeSet::new();
         for load in &loads {
             cluster.set(load);
-            for planned @ PlannedMove { group, from, to, .. } in &cluster.balance() {
+            for planned @ PlannedReassignment { group, from, to, .. } in &cluster.balance() {
                 prop_assert!(racks.count(to) >= racks.count(from));
                 prop_assert!(racks.has_majority(from) || !racks.has_majority(to));
                 let is_copy = planned.target().is_some();
@@ -177,7 +177,7 @@ proptest! {
     }
 
     #[test]
-    fn no_move_leaves_the_cluster_worse(
+    fn no_reassignment_leaves_the_cluster_worse(
         nodes in prop::collection::vec((0..3u8, 500..20_000u64), 4..8),
         replicas in 1..4usize,
         minimum in 1..4usize,

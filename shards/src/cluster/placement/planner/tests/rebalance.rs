@@ -62,7 +62,7 @@ fn planned_within(
     let (full, able): (Vec<_>, Vec<_>) = able.iter().partition(|it| spare.contains(&(it.0, 0)));
     let facts = Facts { image, settings, loads: &loads, able: &able, full: &full, budget };
     let planned = plan(facts, &Goal::of_rebalance(wish.all_nodes, wish.replicas), Pace::AtOnce)?;
-    for PlannedMove { group, to: nodes, .. } in planned.moves {
+    for PlannedReassignment { group, to: nodes, .. } in planned.reassignments {
         let old = &mut after[group.0 as usize - 1];
         copied += nodes.iter().filter(|node| !old.contains(&node.0)).count();
         *old = nodes.iter().map(|node| node.0).collect();
@@ -75,7 +75,7 @@ fn on_three(partitions: i32) -> Vec<(Vec<i32>, u64)> {
 }
 
 #[test]
-fn a_new_node_gets_its_share_of_replicas_and_leaders_with_the_fewest_moves() {
+fn a_new_node_gets_its_share_of_replicas_and_leaders_with_the_fewest_reassignments() {
     let (after, copied) = planned(&[""; 4], &on_three(12), Wish::default());
     assert_eq!(copied, 9);
     for node in 1..=4 {

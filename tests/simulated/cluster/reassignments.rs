@@ -32,7 +32,7 @@ impl ClusterClient {
     }
 }
 
-/// Each of four nodes has the partition for some time, and one dies during each move. All records stay.
+/// Each of four nodes has the partition for some time, and one dies during each reassignment. All records stay.
 #[test]
 fn a_partition_moves_through_the_cluster_while_nodes_fail() {
     for_seeds(4, |seed| {

@@ -6,63 +6,65 @@ use metadata::{AddressedPartition, Image, NodeId};
 use net::{HttpRequest, HttpResponse, LocalFuture};
 use serde_json::json;
 
-use super::documents::{Move, Moves, Reassignment};
+use super::documents::{Reassignment, ReassignmentProgress, Reassignments};
 use super::{json, parameters};
 use crate::shard::replicas::survey::{Condition, Survey};
 use crate::shard::Broker;
 
-/// The most moves that the response lists. Waiting moves come first, and the totals include all moves.
+/// The most reassignments that the response lists. Waiting reassignments come first, and the totals include all reassignments.
 const SHOWN_MAX: usize = 100;
 
-pub(crate) async fn moves(broker: &Broker, request: &HttpRequest) -> HttpResponse {
+pub(crate) async fn reassignments(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     match parse(request) {
         Ok(node) => json(200, &json!(of(broker, node).await)),
         Err(mistake) => HttpResponse::text(400, format!("{mistake}\n")),
     }
 }
 
-impl Moves {
+impl Reassignments {
     /// Those of all nodes.
-    pub fn of(broker: &Broker) -> LocalFuture<Moves> {
+    pub fn of(broker: &Broker) -> LocalFuture<Reassignments> {
         let broker = broker.clone();
         Box::pin(async move { of(&broker, None).await })
     }
 }
 
-async fn of(broker: &Broker, node: Option<NodeId>) -> Moves {
+async fn of(broker: &Broker, node: Option<NodeId>) -> Reassignments {
     let image = broker.image();
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
     let meant =
-        partitions.filter(|it| it.moving.is_some() && node.is_none_or(|node| it.is_on(node)));
+        partitions.filter(|it| it.reassignment.is_some() && node.is_none_or(|node| it.is_on(node)));
     let groups: Vec<_> = meant.map(|partition| partition.group).collect();
     let survey = Survey::of(broker, &image, &groups).await;
     let found = groups.iter().filter_map(|group| image.partition_by_group(*group));
-    let mut all: Vec<Move> = found.filter_map(|it| Move::of(broker, &image, &survey, it)).collect();
+    let mut all: Vec<ReassignmentProgress> =
+        found.filter_map(|it| ReassignmentProgress::of(broker, &image, &survey, it)).collect();
     all.sort_by_key(|it| it.waits_for.is_none());
-    Moves {
+    Reassignments {
         partitions: all.len(),
         bytes: all.iter().map(|it| it.plan.bytes).sum(),
         bytes_left: all.iter().map(|it| it.bytes_left).sum(),
-        bytes_per_second_max: image.move_bytes_per_second(),
+        bytes_per_second_max: image.reassignment_bytes_per_second(),
         moves: all.into_iter().take(SHOWN_MAX).collect(),
     }
 }
 
-impl Move {
+impl ReassignmentProgress {
     fn of(
         broker: &Broker,
         image: &Image,
         survey: &Survey,
         of: AddressedPartition<'_>,
-    ) -> Option<Move> {
-        let (group, moving) = (of.partition.group, of.partition.moving.as_ref()?);
-        let [from, to] = [&moving.from, &moving.to].map(|all| all.iter().map(|it| it.0).collect());
+    ) -> Option<ReassignmentProgress> {
+        let (group, reassignment) = (of.partition.group, of.partition.reassignment.as_ref()?);
+        let [from, to] =
+            [&reassignment.from, &reassignment.to].map(|all| all.iter().map(|it| it.0).collect());
         let topic = of.topic.name.to_string();
         let plan = |bytes| Reassignment { topic, partition: of.number, from, to, bytes };
         let Some((source, leader)) = survey.leader(group) else {
             let advice = "a leader: start the nodes that have its replicas, or run `chronik-server partition recover`";
             let waits_for = Some(advice.to_owned());
-            return Some(Move { plan: plan(0), bytes_left: 0, waits_for });
+            return Some(ReassignmentProgress { plan: plan(0), bytes_left: 0, waits_for });
         };
         let wanted = of.partition.wanted();
         let new = wanted.iter().filter(|it| !leader.live_voters.contains(&it.id)).map(|it| it.node);
@@ -95,7 +97,7 @@ impl Move {
             let node = holders.find(|node| of.partition.is_on(**node))?;
             Some(format!("the end of the grant of node {node}: restart that node, or run `chronik-server cluster resume {node}`"))
         };
-        Some(Move {
+        Some(ReassignmentProgress {
             plan: plan(leader.bytes * new.clone().count() as u64),
             bytes_left,
             waits_for: corruption.or_else(|| new.chain(corrupt).find_map(obstacle)).or_else(grant),

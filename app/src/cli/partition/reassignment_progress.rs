@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use admin::replicas::{self, under_way, Moves};
+use admin::replicas::{self, under_way, Reassignments};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::BrokerId;
 
@@ -15,11 +15,11 @@ use crate::cli::output::list;
 use crate::cli::progress;
 use crate::failure::{Exit, Failure};
 
-/// Between two looks at the moves.
+/// Between two looks at the reassignments.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The wait is given up when no broker has responded for so long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// How long a broker may show the old replicas after a move has ended, or a spare replica that still leads.
+/// How long a broker may show the old replicas after a reassignment has ended, or a spare replica that still leads.
 const LAG_MAX: Duration = Duration::from_secs(20);
 
 /// The nodes of each partition.
@@ -28,25 +28,26 @@ pub(crate) fn replicas(topic: &MetadataResponseTopic) -> BTreeMap<i32, Vec<i32>>
     topic.partitions.iter().map(|it| (it.partition_index, nodes(&it.replica_nodes))).collect()
 }
 
-/// Waits until the moves have ended. If they are `exact`, it fails when one ends on other nodes. Otherwise it corrects
-/// their `to`, because brokers do not tell exactly where a cancelled move returns to.
+/// Waits until the reassignments have ended. If they are `exact`, it fails when one ends on other nodes. Otherwise it corrects
+/// their `to`, because brokers do not tell exactly where a cancelled reassignment returns to.
 pub(crate) async fn wait(
     session: &Session,
     topic: &str,
-    moves: &mut Moves,
+    reassignments: &mut Reassignments,
     exact: bool,
 ) -> Result<(), Failure> {
     let shard = session.shard().clone();
     let (mut heard_at, mut moved_at) = (shard.now(), shard.now());
     let mut measures = exact && std::io::stderr().is_terminal();
     loop {
-        match look(session, topic, moves).await {
+        match look(session, topic, reassignments).await {
             Ok((0, now)) => {
                 heard_at = shard.now();
-                let astray =
-                    moves.iter().find(|(number, it)| exact && now.get(number) != Some(&it.to));
+                let astray = reassignments
+                    .iter()
+                    .find(|(number, it)| exact && now.get(number) != Some(&it.to));
                 let Some((number, _)) = astray else {
-                    for (number, it) in moves.iter_mut() {
+                    for (number, it) in reassignments.iter_mut() {
                         it.to = now.get(number).cloned().unwrap_or_default();
                     }
                     return Ok(());
@@ -60,12 +61,13 @@ pub(crate) async fn wait(
                 }
             }
             Ok((left, _)) => {
-                measures = measures && show_bytes(session, topic, moves, left).await.is_ok();
+                measures =
+                    measures && show_bytes(session, topic, reassignments, left).await.is_ok();
                 if !measures {
                     progress::count(
                         "partitions",
-                        moves.len().saturating_sub(left) as u64,
-                        moves.len() as u64,
+                        reassignments.len().saturating_sub(left) as u64,
+                        reassignments.len() as u64,
                     );
                 }
                 (heard_at, moved_at) = (shard.now(), shard.now());
@@ -81,13 +83,13 @@ pub(crate) async fn wait(
     }
 }
 
-/// How many of the moves are under way, and the nodes of each partition.
+/// How many of the reassignments are under way, and the nodes of each partition.
 async fn look(
     session: &Session,
     topic: &str,
-    moves: &Moves,
+    reassignments: &Reassignments,
 ) -> Result<(usize, BTreeMap<i32, Vec<i32>>), Failure> {
-    let left = under_way(session, topic, moves.keys().copied()).await?.len();
+    let left = under_way(session, topic, reassignments.keys().copied()).await?.len();
     Ok((left, replicas(&session.topic(topic).await?)))
 }
 
@@ -95,18 +97,19 @@ async fn look(
 async fn show_bytes(
     session: &Session,
     topic: &str,
-    moves: &Moves,
+    reassignments: &Reassignments,
     left: usize,
 ) -> Result<(), Failure> {
     let nodes: BTreeSet<i32> =
-        moves.values().flat_map(|it| it.from.iter().chain(&it.to)).copied().collect();
+        reassignments.values().flat_map(|it| it.from.iter().chain(&it.to)).copied().collect();
     let mut sizes = BTreeMap::new();
     for node in nodes.iter().copied() {
-        let found = replicas::sizes(session, node, topic, moves.keys().copied().collect()).await?;
+        let found =
+            replicas::sizes(session, node, topic, reassignments.keys().copied().collect()).await?;
         sizes.extend(found.into_iter().map(|(number, size)| ((number, node), size)));
     }
     let (mut done, mut all) = (0_u64, 0_u64);
-    for (number, it) in moves {
+    for (number, it) in reassignments {
         let size = |node: &i32| sizes.get(&(*number, *node)).copied().unwrap_or(0);
         let whole = nodes.iter().map(size).max().unwrap_or(0);
         for new in it.to.iter().filter(|node| !it.from.contains(node)) {
