@@ -29,11 +29,11 @@ use shards::orders::Outcome;
 use shards::Broker;
 use wal::NodeId;
 
-use crate::admission::{self, Admitted, Qualities, Shown, Taken, Wish};
 use crate::census::{Census, Reading};
 use crate::duplicates::Applicants;
 pub use crate::formation_error::FormationError;
 use crate::places::Places;
+use crate::registration::{self, Admitted, Qualities, Shown, Taken, Wish};
 use crate::replaced_initial_members::ReplacedInitialMembers;
 use crate::signs::Signs;
 use crate::{findings, growth};
@@ -336,7 +336,7 @@ pub(crate) async fn form(
         }
         contacts.add(addresses_of(&cluster));
         let application = (request.clone(), wish, qualities);
-        let reminded = admission::ask((shard, data), network, &contacts, application, reason);
+        let reminded = registration::ask((shard, data), network, &contacts, application, reason);
         // The members may need this one to decide anything.
         let reminded = shard.timeout(REMINDER_LIMIT, reminded).await.ok().transpose()?;
         return Ok(formed(cluster, reminded));
@@ -348,7 +348,7 @@ pub(crate) async fn form(
             contacts.add(addresses_of(&cluster));
             let request = (request.clone(), wish, qualities);
             let admitted =
-                admission::ask((shard, data), network, &contacts, request, reason).await?;
+                registration::ask((shard, data), network, &contacts, request, reason).await?;
             Ok(formed(cluster, Some(admitted)))
         }
     }
@@ -498,7 +498,7 @@ impl Driver {
             Input::Taken => self.signs.refused(now),
             Input::StandsAlone(node) => self.signs.stands_alone(*node),
             Input::Heard(_, Some((node, _))) => self.signs.on_response(*node),
-            Input::Failed(_, error) if admission::is_too_old(error) => self.signs.refused(now),
+            Input::Failed(_, error) if registration::is_too_old(error) => self.signs.refused(now),
             Input::Failed(address, AskError::Connect(error)) if error.is_refused_by_machine() => {
                 let is_there =
                     |peer: &&PeerOptions| raft_address(&peer.host, peer.raft_port) == *address;
@@ -526,7 +526,7 @@ impl Driver {
         if let Some(broker) = self.broker.clone() {
             let member = (broker, self.applicants.clone());
             self.shard
-                .spawn(admission::respond(member, (message.from, wish, shown), response, sender))
+                .spawn(registration::respond(member, (message.from, wish, shown), response, sender))
                 .detach();
         }
     }
@@ -625,7 +625,7 @@ impl Driver {
         let has_moved = registered.is_some_and(|at| (&at.host, at.port) != (host, *raft_port));
         self.until_told = self.until_told.saturating_sub(1);
         if self.until_told > 0
-            || !has_moved && admission::is_initial_member(broker, request.from.uuid)
+            || !has_moved && registration::is_initial_member(broker, request.from.uuid)
         {
             return;
         }
@@ -775,7 +775,7 @@ impl Driver {
                         tracing::warn!(target: LOG_TARGET, "{address} gave a malformed response: {error}")
                     }
                 },
-                Err(error) if admission::is_taken(&error) => drop(inbox.send_now(Input::Taken)),
+                Err(error) if registration::is_taken(&error) => drop(inbox.send_now(Input::Taken)),
                 Err(AskError::Myself) => {}
                 Err(error) => {
                     tracing::debug!(target: LOG_TARGET, "{address} does not respond: {error}");

@@ -7,7 +7,6 @@
 //!
 //! A node with existing state never forms a cluster again.
 
-mod admission;
 mod alone;
 mod aside;
 mod census;
@@ -26,6 +25,7 @@ mod level;
 mod membership;
 mod orders;
 mod places;
+mod registration;
 mod removal;
 mod replaced_initial_members;
 mod retention;

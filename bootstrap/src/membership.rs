@@ -14,13 +14,13 @@ use shards::metadata::{Endpoint, Member, NodeId, META_OWNER, RAFT_ENDPOINT};
 use shards::nodes::{initial_replica, raft_address, Membership};
 use uuid::Uuid;
 
-use crate::admission::{Qualities, Wish};
 use crate::copies::CopyGuard;
 use crate::demands::Demand;
 use crate::discovery::{Finder, Own};
 use crate::formation_driver::{self, FormationError, Formed, Inbox, Inputs, Knowledge};
 use crate::identity::Identity;
 use crate::places::{Places, Search, JOIN};
+use crate::registration::{Qualities, Wish};
 use crate::{aside, duplicates, growth, removal, validation, Prepared, StartError};
 
 /// What shard 0 has before it serves.

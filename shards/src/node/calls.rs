@@ -12,7 +12,7 @@ use crate::shard::controller::decided::DECIDED;
 use crate::shard::controller::levels::{Release, RELEASE};
 use crate::shard::controller::submission::{propose_here, Caller, PROPOSE};
 use crate::shard::controller::{self, quorum, rebuild};
-use crate::shard::coordination::{admission, lost_markers, markers};
+use crate::shard::coordination::{lost_markers, markers, verification};
 use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
 use crate::shard::health::{self, Problem};
@@ -34,7 +34,7 @@ impl Feature for Core {
             leader_moves::HAND_OVER, Any, wanted => Some(leader_moves::respond_to_hand_over(&broker, wanted).await);
             leader_moves::KEEP, Any, group => leader_moves::respond_to_keep(&broker, group);
             reach::REACH, Meta, request => Some(reach::respond(&broker, request).await);
-            admission::ADMIT, Any, (home, request) => Some(admission::respond(&broker, &home, request).await);
+            verification::VERIFY_TRANSACTION, Any, (home, request) => Some(verification::respond(&broker, &home, request).await);
             markers::MARK, Any, (partition, request) => Some(markers::respond(&broker, &partition, request).await);
             lost_markers::INQUIRE, Any, (home, open) => lost_markers::respond(&broker, &home, open).await;
             outcomes::DESCRIBE, Any, group => outcomes::describe(&broker, group);

@@ -53,33 +53,42 @@ impl Partition {
         let open = self.producers.active().filter_map(|it| self.doubt_about(it.producer_id));
         for doubt in Vec::from_iter(open) {
             let learned = donor.as_ref().and_then(|donor| donor.marker_of(doubt));
-            self.admissions.doubts.entry(doubt.producer.id).or_insert(Doubt { learned, ..doubt });
+            self.transaction_state
+                .doubts
+                .entry(doubt.producer.id)
+                .or_insert(Doubt { learned, ..doubt });
         }
     }
 
     /// Makes the producer wait until its open transaction is settled.
     pub(crate) fn note_missing_marker(&mut self, producer_id: i64) {
         if let Some(doubt) = self.doubt_about(producer_id) {
-            self.admissions.doubts.insert(producer_id, Doubt { may_lack_marker: true, ..doubt });
+            self.transaction_state
+                .doubts
+                .insert(producer_id, Doubt { may_lack_marker: true, ..doubt });
         }
     }
 
     /// Empty unless this replica leads. A marker of the producer ends its doubt.
     pub(crate) fn doubts(&self) -> impl Iterator<Item = Doubt> + '_ {
-        self.admissions.doubts.values().copied().filter(|_| self.is_leader() && !self.deleted)
+        self.transaction_state
+            .doubts
+            .values()
+            .copied()
+            .filter(|_| self.is_leader() && !self.deleted)
     }
 
     pub(crate) fn has_doubt(&self, doubt: Doubt) -> bool {
-        self.is_leader() && self.admissions.doubts.get(&doubt.producer.id) == Some(&doubt)
+        self.is_leader() && self.transaction_state.doubts.get(&doubt.producer.id) == Some(&doubt)
     }
 
     /// The coordinator will send the transaction's marker.
     pub(crate) fn dismiss(&mut self, doubt: Doubt) {
-        self.admissions.doubts.remove(&doubt.producer.id);
+        self.transaction_state.doubts.remove(&doubt.producer.id);
     }
 
     pub(crate) fn may_lack_marker_of(&self, producer_id: i64) -> bool {
-        self.admissions.doubts.get(&producer_id).is_some_and(|doubt| doubt.may_lack_marker)
+        self.transaction_state.doubts.get(&producer_id).is_some_and(|doubt| doubt.may_lack_marker)
     }
 
     /// The first batch of the producer's open transaction. Only a leader may ask.

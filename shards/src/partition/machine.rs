@@ -34,7 +34,7 @@ impl Machine for Partition {
         self.expect_readers(change.is_leader);
         (self.write_caching, self.overtaken.committed) = Default::default();
         if term != had_term {
-            self.admissions = Default::default();
+            self.transaction_state = Default::default();
         }
         let is_successor = change.first_index.is_some_and(|first| first > FIRST_INDEX.next());
         self.latecomers = (is_successor && self.is_replicated()).then(Latecomers::default);

@@ -65,7 +65,7 @@ use log_archive::{LogArchive, Replicas, Successors};
 use log_staging::LogStaging;
 use producers::ProducerStates;
 use transaction_ages::OpenSince;
-use transactions::Admissions;
+use transactions::LeaderTransactionState;
 use unreadable::Unreadable;
 use waiters::Waiters;
 
@@ -107,7 +107,7 @@ pub struct Partition {
     overtaken: overtaken::Overtaken,
     log: PartitionLog,
     producers: ProducerStates,
-    admissions: Admissions,
+    transaction_state: LeaderTransactionState,
     donor: Option<Box<doubts::Donor>>,
     /// Only while this replica leads, and another one may have led before it.
     latecomers: Option<Latecomers>,
@@ -195,7 +195,7 @@ impl Partition {
             // Raft delivers only what follows, which may be nothing for a long time.
             committed_index: log.last_entry().0,
             producers,
-            admissions: Admissions::default(),
+            transaction_state: LeaderTransactionState::default(),
             donor: None,
             latecomers: None,
             open_since: OpenSince::default(),

@@ -2,8 +2,8 @@
 //! consumers see (KIP-98, KIP-890).
 //!
 //! A batch may open a transaction only if the coordinator will end it with a marker. So the leader takes
-//! a [`Ticket`], asks the coordinator, and then *admits* the producer. Any marker of that producer
-//! in between voids the ticket, and a later one ends the admission.
+//! a [`Ticket`], asks the coordinator, and then marks the producer as *verified*. Any marker of that producer
+//! in between voids the ticket, and a later one ends that verification.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use super::{AppendError, Partition, Wait};
 
 /// For how many producers without state a leader remembers that they must begin with sequence 0.
 const FROM_ZERO_MAX: usize = 1024;
-/// The number of entries in `Admissions::decided` that use as much memory as one producer, about 1 KiB.
+/// The number of entries in `LeaderTransactionState::decided` that use as much memory as one producer, about 1 KiB.
 const DECISIONS_PER_PRODUCER: usize = 16;
 
 /// The end of the log before the coordinator was asked.
@@ -35,9 +35,9 @@ pub(crate) struct Ticket {
 
 /// What a leader knows besides its log, by producer id. It is dropped when the term ends.
 #[derive(Default)]
-pub(super) struct Admissions {
+pub(super) struct LeaderTransactionState {
     /// The epoch in which a producer may open a transaction.
-    admitted: BTreeMap<i64, i16>,
+    verified: BTreeMap<i64, i16>,
     /// The epoch in which the first batch of a producer must have sequence 0.
     from_zero: BTreeMap<i64, i16>,
     /// The coordinator epoch and serial number of the last marker, and its time. An entry outlasts a
@@ -79,8 +79,8 @@ impl Partition {
 
     /// To be called when the producer states have changed.
     pub(super) fn count_producers(&mut self) {
-        let forgotten = self.admissions.decided.len().saturating_sub(self.producers.len());
-        // A former leader must not charge its last user for what another leader has admitted.
+        let forgotten = self.transaction_state.decided.len().saturating_sub(self.producers.len());
+        // A former leader must not charge its last user for what another leader has verified.
         let set = if self.is_leader() { Share::set } else { Share::set_replicated };
         let producers = self.producers.len() + forgotten / DECISIONS_PER_PRODUCER;
         set(self.producers_share.get_mut(), producers);
@@ -89,7 +89,7 @@ impl Partition {
 
     /// Frees the last decisions of forgotten producers, once no repetition is expected any more.
     pub(super) fn forget_decisions(&mut self, now: Instant) {
-        let Admissions { decided, search_due, .. } = &mut self.admissions;
+        let LeaderTransactionState { decided, search_due, .. } = &mut self.transaction_state;
         if decided.len() > self.producers.len() && *search_due <= Some(now) {
             // Ten searches for each entry, against keeping it a tenth longer.
             *search_due = Some(now + GRACE / 10);
@@ -138,17 +138,18 @@ impl Partition {
         }
         let is_open =
             status.is_some_and(|it| it.open_since.is_some() && it.epoch == producer.epoch);
-        let is_admitted = self.admissions.admitted.get(&producer.id) == Some(&producer.epoch);
-        let may_write = (is_open || is_admitted) && !self.may_lack_marker_of(producer.id);
-        let omitted = self.admissions.omitted;
+        let is_verified =
+            self.transaction_state.verified.get(&producer.id) == Some(&producer.epoch);
+        let may_write = (is_open || is_verified) && !self.may_lack_marker_of(producer.id);
+        let omitted = self.transaction_state.omitted;
         Ok((!may_write).then(|| Ticket { term, index: self.producers.last_index(), omitted }))
     }
 
     /// The coordinator has confirmed that this partition is in the producer's transaction. Nothing
     /// happens if the ticket is void.
-    pub(crate) fn admit(&mut self, producer: Producer, ticket: Ticket) {
+    pub(crate) fn mark_verified(&mut self, producer: Producer, ticket: Ticket) {
         if self.check_open() == Ok(ticket.term)
-            && ticket.omitted == self.admissions.omitted
+            && ticket.omitted == self.transaction_state.omitted
             && !self.producers.has_changed_since(producer.id, ticket.index)
         {
             match self.producers.status(producer.id) {
@@ -156,14 +157,14 @@ impl Partition {
                 Some(it) if it.open_since.is_some() && it.epoch < producer.epoch => {
                     self.note_missing_marker(producer.id)
                 }
-                _ => _ = self.admissions.admitted.insert(producer.id, producer.epoch),
+                _ => _ = self.transaction_state.verified.insert(producer.id, producer.epoch),
             }
         }
     }
 
     /// The first batch of a producer that is new here must have sequence 0.
     pub(crate) fn expect_sequence_zero(&mut self, producer: Producer) {
-        let from_zero = &mut self.admissions.from_zero;
+        let from_zero = &mut self.transaction_state.from_zero;
         if from_zero.len() >= FROM_ZERO_MAX {
             from_zero.pop_first();
         }
@@ -173,7 +174,7 @@ impl Partition {
     /// Checks a new batch against its producer's transaction.
     pub(super) fn check_transaction(&self, info: &BatchInfo) -> Result<(), AppendError> {
         let (id, epoch) = (info.producer_id, info.epoch);
-        let from_zero = || self.admissions.from_zero.get(&id) == Some(&epoch);
+        let from_zero = || self.transaction_state.from_zero.get(&id) == Some(&epoch);
         match (info.kind, self.producers.status(id)) {
             (Kind::Marker(..), _) => Ok(()),
             (_, None) if self.producers.is_full() => Err(AppendError::TooManyProducers),
@@ -204,8 +205,8 @@ impl Partition {
             known
                 if self.config.link.is_some() && known.is_none_or(|it| it.open_since.is_none()) =>
             {
-                self.admissions.admitted.remove(&producer.id);
-                self.admissions.omitted += 1;
+                self.transaction_state.verified.remove(&producer.id);
+                self.transaction_state.omitted += 1;
                 return Ok(false);
             }
             Some(known) if producer.epoch < known.epoch => return Err(MarkerError::ProducerFenced),
@@ -218,7 +219,7 @@ impl Partition {
             return Err(MarkerError::Unavailable);
         }
         // Before KIP-890 the next transaction has the same epoch, and a late repetition would end it.
-        let last = self.admissions.decided.get(&producer.id).map(|(decision, _)| *decision);
+        let last = self.transaction_state.decided.get(&producer.id).map(|(decision, _)| *decision);
         if serial > 0 && last >= Some((coordinator_epoch, serial)) {
             return Ok(false);
         }
@@ -226,9 +227,10 @@ impl Partition {
             BatchBuilder::marker(marker, producer.id, producer.epoch, coordinator_epoch, now_ms);
         self.append_of_client(&batch.expect("a marker has one short record"))
             .map_err(|_| MarkerError::Unavailable)?;
-        let Admissions { admitted, from_zero, decided, doubts, .. } = &mut self.admissions;
+        let LeaderTransactionState { verified, from_zero, decided, doubts, .. } =
+            &mut self.transaction_state;
         doubts.remove(&producer.id);
-        admitted.remove(&producer.id);
+        verified.remove(&producer.id);
         from_zero.remove(&producer.id);
         let now = self.groups.shard().now();
         decided.extend((serial > 0).then_some((producer.id, ((coordinator_epoch, serial), now))));

@@ -33,9 +33,9 @@ use crate::shard::budgets::Budgets;
 use crate::shard::cluster_view::ClusterView;
 use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
-use crate::shard::coordination::admission::Queues;
 use crate::shard::coordination::coordinator_log::ImageCatalog;
 use crate::shard::coordination::elections::AwaitedElections;
+use crate::shard::coordination::verification::Queues;
 use crate::shard::disks::directories::DataDirectories;
 use crate::shard::feature::Features;
 use crate::shard::key_refreshes::Refreshes;
@@ -84,7 +84,7 @@ pub(super) struct Inner {
     network: net::Network,
     coordinators: Coordinators,
     transactions: Transactions,
-    pub(super) admissions: Queues,
+    pub(super) verification_queues: Queues,
     backlog: Backlog,
     features: Features,
     follower_reads: FollowerReads,
@@ -136,7 +136,7 @@ impl Broker {
             coordinators: Coordinators::new(&parts.shard, groups_config(&config), Rc::new(topics)),
             transactions: Transactions::new(&parts.shard, config.transactions)
                 .with_markers_wait(parts.options.replication.timings.markers_wait),
-            admissions: Queues::default(),
+            verification_queues: Queues::default(),
             // A waiting batch counts in the memory of its connection's shard, which stops reading when
             // that is used up. A limit here would fail the producers instead of slowing them down.
             // Only the batches of a stalled partition give way (`produce/batch_wait.rs`).

@@ -251,7 +251,7 @@ impl Coordinators {
     }
 
     /// TxnOffsetCommit: the offsets count when the producer's transaction commits. The partition must
-    /// have admitted the producer. The outcome for each offset, in order.
+    /// have verified the producer. The outcome for each offset, in order.
     pub async fn commit_in_transaction(
         &self,
         partition: i32,

@@ -230,7 +230,11 @@ impl Transactions {
     }
 
     /// The first write to a partition.
-    pub async fn admit(&self, partition: i32, addition: Addition) -> Result<(), TransactionError> {
+    pub async fn add_or_verify(
+        &self,
+        partition: i32,
+        addition: Addition,
+    ) -> Result<(), TransactionError> {
         self.led.wait_for(partition).await?.add(&addition, false).await
     }
 

@@ -41,7 +41,7 @@ pub(crate) use self::queue::Queue;
 use crate::api::scatter::Ask;
 use crate::partition::backlog::stalls::Acks;
 use crate::partition::validation::Refused;
-use crate::shard::coordination::admission::{self, Claim};
+use crate::shard::coordination::verification::{self, Claim};
 use crate::shard::Broker;
 
 /// From this version on, clients do not send AddPartitionsToTxn.
@@ -189,14 +189,14 @@ fn append_all(
     }
 }
 
-/// Starts an append on this shard. Only the admission of a transactional batch needs other shards and nodes.
+/// Starts an append on this shard. Only the verification of a transactional batch needs other shards and nodes.
 fn start(
     broker: &Broker,
     group: GroupId,
     request: &PartitionRequest,
 ) -> Result<Started, PartitionResponse> {
     append::start(&appender(broker), group, request, |partition, claim, batch| {
-        admission::append(broker, partition, claim, batch)
+        verification::append(broker, partition, claim, batch)
     })
 }
 

@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn (key 24), versions 0 to 5. KIP-98, KIP-588 (PRODUCER_FENCED, 2), KIP-890 (several
 //! transactions, and `verify_only`, 4).
 //!
-//! Either all partitions are added or none. Our own brokers do not use this API (`shard/coordination/admission.rs`).
+//! Either all partitions are added or none. Our own brokers do not use this API (`shard/coordination/verification.rs`).
 
 use coordinators::transactions::{Producer, TransactionError};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;

@@ -20,8 +20,8 @@ use net::state_limits::Claimant;
 use net::ErrorCode;
 
 use crate::partition::AppendError;
-use crate::shard::coordination::admission::AdmissionError;
 use crate::shard::coordination::leader_calls::home_of;
+use crate::shard::coordination::verification::VerificationError;
 use crate::shard::Broker;
 
 /// Ends a transaction as its timeout would. The caller has checked the ACLs.
@@ -108,14 +108,19 @@ fn code(error: TransactionError, knows_fenced: bool) -> ErrorCode {
     }
 }
 
-/// The code of a write that was not admitted. `knows_abortable`: its version has TRANSACTION_ABORTABLE.
-pub(super) fn admission_code(error: &AdmissionError, knows_abortable: bool) -> ErrorCode {
+/// The code of a write that was not verified. `knows_abortable`: its version has TRANSACTION_ABORTABLE.
+pub(super) fn verification_error_code(
+    error: &VerificationError,
+    knows_abortable: bool,
+) -> ErrorCode {
     match error {
-        AdmissionError::Partition(AppendError::FencedProducer) => ErrorCode::InvalidProducerEpoch,
-        AdmissionError::Partition(_) => ErrorCode::NotCoordinator,
-        AdmissionError::Coordinator(TransactionError::NotAdded) if !knows_abortable => {
+        VerificationError::Partition(AppendError::FencedProducer) => {
+            ErrorCode::InvalidProducerEpoch
+        }
+        VerificationError::Partition(_) => ErrorCode::NotCoordinator,
+        VerificationError::Coordinator(TransactionError::NotAdded) if !knows_abortable => {
             ErrorCode::InvalidTxnState
         }
-        AdmissionError::Coordinator(error) => code(*error, false),
+        VerificationError::Coordinator(error) => code(*error, false),
     }
 }

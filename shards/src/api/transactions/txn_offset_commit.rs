@@ -12,11 +12,11 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use net::holders::Holder;
 use net::ErrorCode;
 
-use super::admission_code;
+use super::verification_error_code;
 use crate::api::groups::offset_commit::{commit_topics, Outcomes};
 use crate::api::groups::{self, code_of, home_of_members, owned, owned_option};
 use crate::api::names::topic_in;
-use crate::shard::coordination::admission::{admit, Claim};
+use crate::shard::coordination::verification::{verify, Claim};
 use crate::shard::Broker;
 
 const ABORTABLE_SINCE: i16 = 4;
@@ -64,13 +64,13 @@ async fn commit(
     let (group, number) = home_of_members(broker, &commit.group).map_err(groups::code)?;
     let committing = async move |broker: Broker| {
         let partition = broker.partition(group).ok_or(ErrorCode::NotCoordinator.code())?;
-        admit(&broker, &partition, &claim, producer).await.map_err(
-            |error| match admission_code(&error, version >= ABORTABLE_SINCE) {
+        verify(&broker, &partition, &claim, producer).await.map_err(|error| {
+            match verification_error_code(&error, version >= ABORTABLE_SINCE) {
                 code @ ErrorCode::ConcurrentTransactions if claim.adds => code.code(),
                 _ if error.is_undecided() => code(GroupError::CoordinatorLoadInProgress, version),
                 code => code.code(),
-            },
-        )?;
+            }
+        })?;
         let committing = broker.coordinators().commit_in_transaction(number, producer, commit);
         broker
             .coordinators()

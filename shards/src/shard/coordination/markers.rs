@@ -77,7 +77,7 @@ fn send(
     (topic, number): &TopicPartition,
     decision: Decision,
 ) -> LocalFuture<Result<Option<LogPosition>, MarkerError>> {
-    // This shard has known every partition that has admitted the producer, so this one is deleted.
+    // This shard has known every partition that has verified the producer, so this one is deleted.
     let Some(group) = broker.image().topic(topic).and_then(|it| Some(it.partition(*number)?.group))
     else {
         return Box::pin(ready(Ok(None)));

@@ -20,7 +20,7 @@ use wal::{GroupId, Index};
 
 use super::batch_wait::{BatchWait, Cause};
 use super::{Acks, Append, PartitionRequest, PartitionResponse, Terms, ADDS_PARTITIONS_SINCE};
-use crate::api::transactions::admission_code;
+use crate::api::transactions::verification_error_code;
 use crate::config::spare_replicas::demandable;
 use crate::config::Acknowledge;
 use crate::partition::backlog::{Backlog, Begun, Place};
@@ -28,7 +28,7 @@ use crate::partition::failed_batches::Boundary;
 use crate::partition::refusals::Refusal;
 use crate::partition::validation::Refused;
 use crate::partition::{confirm_leader, AppendError, Appended, Full, Outcome, PartitionRef, Wait};
-use crate::shard::coordination::admission::{AdmissionError, Admitted, Claim};
+use crate::shard::coordination::verification::{Claim, VerificationError, VerifiedAppend};
 use crate::shard::health::Operation;
 use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::partition_table::PartitionTable;
@@ -162,19 +162,19 @@ struct Facts {
 
 enum Stage {
     /// It may wait for the transaction coordinator.
-    Admitting(oneshot::Receiver<Admitted>),
+    Verifying(oneshot::Receiver<VerifiedAppend>),
     /// It waits for space in the write-ahead log.
     Queued(Place, Option<Sent>),
     Appended(Appended, Wait),
 }
 
 /// Fixes the order of a batch among the appends of its partition, or refuses it. A transactional batch goes to
-/// `admit`, which asks its coordinator.
+/// `verify`, which asks its coordinator.
 pub(super) fn start(
     appender: &Appender<'_>,
     group: GroupId,
     request: &PartitionRequest,
-    admit: impl FnOnce(&PartitionRef, &Claim, &Batch) -> oneshot::Receiver<Admitted>,
+    verify: impl FnOnce(&PartitionRef, &Claim, &Batch) -> oneshot::Receiver<VerifiedAppend>,
 ) -> Result<Started, PartitionResponse> {
     let append @ Append { batch, log_append_time_ms, terms, claim, follows_failure, sent, .. } =
         match request {
@@ -212,7 +212,7 @@ pub(super) fn start(
             &what,
             Begun::Appended(repeated(appender.stats, &partition, batch, refused)?),
         ),
-        (None, Some(claim)) => Stage::Admitting(admit(&partition, claim, batch)),
+        (None, Some(claim)) => Stage::Verifying(verify(&partition, claim, batch)),
         (None, None) => {
             match appender.backlog.append_sent(&partition, batch, sent.as_ref(), terms.acks) {
                 Ok(Begun::Waits(place)) => Stage::Queued(place, sent.clone()),
@@ -276,16 +276,16 @@ fn stage_of(stats: &Stats, partition: &PartitionRef, what: &Facts, begun: Begun)
     }
 }
 
-fn not_admitted(
+fn not_verified(
     stats: &Stats,
     partition: &PartitionRef,
-    error: AdmissionError,
+    error: VerificationError,
     Terms { version, .. }: Terms,
 ) -> PartitionResponse {
-    let code = match (&error, admission_code(&error, version >= ABORTABLE_SINCE)) {
+    let code = match (&error, verification_error_code(&error, version >= ABORTABLE_SINCE)) {
         // Kafka finds an old epoch before it looks at the log, and tells no log start.
         (_, code @ ErrorCode::InvalidProducerEpoch) => code,
-        (AdmissionError::Partition(error), _) => return refused_by(stats, partition, error),
+        (VerificationError::Partition(error), _) => return refused_by(stats, partition, error),
         (_, code @ ErrorCode::ConcurrentTransactions) if version >= ADDS_PARTITIONS_SINCE => code,
         // Every producer retries this code.
         _ if error.is_undecided() => {
@@ -346,11 +346,11 @@ async fn finish(
     let (appended, mut wait) = loop {
         let begun = match stage {
             Stage::Appended(appended, wait) => break (appended, wait),
-            Stage::Admitting(admitted) => {
-                let admitted = batch_wait.wait(Cause::Other, rt::Instant::FAR, admitted).await;
+            Stage::Verifying(verified) => {
+                let verified = batch_wait.wait(Cause::Other, rt::Instant::FAR, verified).await;
                 stopwatch.lap(appender.shard, Phase::Replicas);
-                match admitted {
-                    Some(admitted) => admitted.unwrap_or(Err(AppendError::NotLeader.into())),
+                match verified {
+                    Some(verified) => verified.unwrap_or(Err(AppendError::NotLeader.into())),
                     None => Err(AppendError::Full(Full::Backlog).into()),
                 }
             }
@@ -365,12 +365,12 @@ async fn finish(
                     let full = if batch_wait.gives_way { Full::Backlog } else { obstacle };
                     Err(AppendError::Full(full))
                 });
-                appended.map(Begun::Appended).map_err(AdmissionError::from)
+                appended.map(Begun::Appended).map_err(VerificationError::from)
             }
         };
         match begun {
             Ok(begun) => stage = stage_of(appender.stats, &partition, &what, begun),
-            Err(error) => return not_admitted(appender.stats, &partition, error, what.terms),
+            Err(error) => return not_verified(appender.stats, &partition, error, what.terms),
         }
     };
     batch_wait.appended(what.end.is_some());

@@ -25,7 +25,7 @@ use crate::metrics::violations::Client;
 use crate::partition::failed_batches::{Boundary, FailedBatches};
 use crate::partition::refusals::{Refusal, Refusals};
 use crate::partition::validation::{Effort, Refused, Stored};
-use crate::shard::coordination::admission::Claim;
+use crate::shard::coordination::verification::Claim;
 use crate::shard::validators::{Confirmation, ValidatedTopic};
 use crate::shard::Broker;
 

@@ -22,10 +22,10 @@ use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
 
 /// To the coordinator of the transactional id.
-pub(crate) const ADMIT: LeaderRpc<AdmitRequest, Result<(), TransactionError>> =
+pub(crate) const VERIFY_TRANSACTION: LeaderRpc<VerifyRequest, Result<(), TransactionError>> =
     Rpc::binary_with_exact_response(RpcId::VerifyTransaction);
 
-pub(crate) struct AdmitRequest {
+pub(crate) struct VerifyRequest {
     /// The partition that is written to.
     group: GroupId,
     producer: Producer,
@@ -33,7 +33,7 @@ pub(crate) struct AdmitRequest {
     transactional_id: String,
 }
 
-crate::wire_struct!(AdmitRequest { group, producer, adds, transactional_id });
+crate::wire_struct!(VerifyRequest { group, producer, adds, transactional_id });
 
 impl Wire for Result<(), TransactionError> {
     fn encode(&self, out: &mut Vec<u8>) {
@@ -58,70 +58,71 @@ pub(crate) struct Claim {
 
 /// Why a transactional write is refused.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum AdmissionError {
+pub(crate) enum VerificationError {
     #[error(transparent)]
     Partition(#[from] AppendError),
     #[error(transparent)]
     Coordinator(#[from] TransactionError),
 }
 
-pub(crate) type Admitted = Result<Begun, AdmissionError>;
+pub(crate) type VerifiedAppend = Result<Begun, VerificationError>;
 
 /// The batches that wait for a coordinator, by group, producer id, epoch and claim. The memory for
 /// requests limits them.
 pub(crate) type Queues =
-    RefCell<BTreeMap<(GroupId, i64, i16, Claim), Vec<(Batch, oneshot::Sender<Admitted>)>>>;
+    RefCell<BTreeMap<(GroupId, i64, i16, Claim), Vec<(Batch, oneshot::Sender<VerifiedAppend>)>>>;
 
-/// Appends a transactional batch as soon as its producer is admitted. Its order among the batches of
+/// Appends a transactional batch as soon as its producer is verified. Its order among the batches of
 /// that producer is fixed when this returns. Dropping the receiver withdraws it.
 pub(crate) fn append(
     broker: &Broker,
     partition: &PartitionRef,
     claim: &Claim,
     batch: &Batch,
-) -> oneshot::Receiver<Admitted> {
+) -> oneshot::Receiver<VerifiedAppend> {
     let producer = Producer { id: batch.header.producer_id, epoch: batch.header.producer_epoch };
     let key =
         (partition.borrow().identity().owner.group, producer.id, producer.epoch, claim.clone());
     let (sender, receiver) = rt::oneshot();
-    let mut queues = broker.inner.admissions.borrow_mut();
+    let mut queues = broker.inner.verification_queues.borrow_mut();
     if let Some(queue) = queues.get_mut(&key) {
         queue.push((batch.clone(), sender));
     } else if matches!(partition.borrow().ticket(producer), Ok(None)) {
-        drop(sender.send(append_admitted(broker, partition, claim, batch)));
+        drop(sender.send(append_verified(broker, partition, claim, batch)));
     } else {
         queues.insert(key.clone(), vec![(batch.clone(), sender)]);
         let (shard, broker, partition) = (broker.shard(), broker.clone(), partition.clone());
-        let admitting = async move {
-            let admitted = admit(&broker, &partition, &key.3, producer).await;
-            let waiting = broker.inner.admissions.borrow_mut().remove(&key).unwrap_or_default();
-            for (batch, sender) in waiting {
-                if sender.is_closed() || admitted.as_ref().is_err_and(AdmissionError::is_retriable)
-                {
-                    broker.backlog().note_failure(key.0, Boundary::after(&batch.header));
-                }
-                if !sender.is_closed() {
-                    drop(
-                        sender.send(
-                            admitted.clone().and_then(|()| {
-                                append_admitted(&broker, &partition, &key.3, &batch)
+        let verifying =
+            async move {
+                let verified = verify(&broker, &partition, &key.3, producer).await;
+                let waiting =
+                    broker.inner.verification_queues.borrow_mut().remove(&key).unwrap_or_default();
+                for (batch, sender) in waiting {
+                    if sender.is_closed()
+                        || verified.as_ref().is_err_and(VerificationError::is_retriable)
+                    {
+                        broker.backlog().note_failure(key.0, Boundary::after(&batch.header));
+                    }
+                    if !sender.is_closed() {
+                        drop(sender.send(
+                            verified.clone().and_then(|()| {
+                                append_verified(&broker, &partition, &key.3, &batch)
                             }),
-                        ),
-                    );
+                        ));
+                    }
                 }
-            }
-        };
-        shard.spawn(admitting).detach();
+            };
+        shard.spawn(verifying).detach();
     }
     receiver
 }
 
-fn append_admitted(
+fn append_verified(
     broker: &Broker,
     partition: &PartitionRef,
     claim: &Claim,
     batch: &Batch,
-) -> Admitted {
+) -> VerifiedAppend {
     let BatchHeader { producer_id: id, producer_epoch: epoch, .. } = batch.header;
     if claim.adds && partition.borrow().producers().status(id).is_none() {
         // With an epoch for each transaction, the first batch has sequence 0.
@@ -131,12 +132,12 @@ fn append_admitted(
 }
 
 /// Succeeds when the producer may write to this partition in its transaction.
-pub(crate) async fn admit(
+pub(crate) async fn verify(
     broker: &Broker,
     partition: &PartitionRef,
     claim: &Claim,
     producer: Producer,
-) -> Result<(), AdmissionError> {
+) -> Result<(), VerificationError> {
     let (id, group) = (&*claim.transactional_id, partition.borrow().identity().owner.group);
     // The marker of the previous transaction often arrives after the first ticket was taken.
     loop {
@@ -153,9 +154,12 @@ pub(crate) async fn admit(
         let (home, _) = home_of(&broker.image(), TRANSACTIONS_TOPIC, id)
             .ok_or(TransactionError::Unavailable)?;
         let request =
-            AdmitRequest { group, producer, adds: claim.adds, transactional_id: id.to_owned() };
-        ADMIT.send(broker, home, &request).await.unwrap_or(Err(TransactionError::Unavailable))?;
-        partition.borrow_mut().admit(producer, ticket);
+            VerifyRequest { group, producer, adds: claim.adds, transactional_id: id.to_owned() };
+        VERIFY_TRANSACTION
+            .send(broker, home, &request)
+            .await
+            .unwrap_or(Err(TransactionError::Unavailable))?;
+        partition.borrow_mut().mark_verified(producer, ticket);
     }
 }
 
@@ -163,9 +167,9 @@ pub(crate) async fn admit(
 pub(crate) async fn respond(
     broker: &Broker,
     home: &PartitionRef,
-    request: AdmitRequest,
+    request: VerifyRequest,
 ) -> Result<(), TransactionError> {
-    let AdmitRequest { group, producer, adds, transactional_id: id } = request;
+    let VerifyRequest { group, producer, adds, transactional_id: id } = request;
     let number = home.borrow().identity().partition;
     // This shard must know the partition, or it would later take it for deleted and write no marker.
     let named =
@@ -173,16 +177,16 @@ pub(crate) async fn respond(
     let partitions = vec![named.ok_or(TransactionError::Unavailable)?];
     broker
         .transactions()
-        .admit(number, Addition { id, producer, partitions, verify_only: !adds })
+        .add_or_verify(number, Addition { id, producer, partitions, verify_only: !adds })
         .await
 }
 
-impl AdmissionError {
+impl VerificationError {
     /// Whether the producer will send the same batch again.
     fn is_retriable(&self) -> bool {
         match self {
-            AdmissionError::Partition(error) => error.code().is_retriable(),
-            AdmissionError::Coordinator(_) => self.is_undecided(),
+            VerificationError::Partition(error) => error.code().is_retriable(),
+            VerificationError::Coordinator(_) => self.is_undecided(),
         }
     }
 
@@ -191,7 +195,7 @@ impl AdmissionError {
         use TransactionError::*;
         matches!(
             self,
-            AdmissionError::Coordinator(NotCoordinator | Loading | Unavailable | Concurrent)
+            VerificationError::Coordinator(NotCoordinator | Loading | Unavailable | Concurrent)
         )
     }
 }
@@ -202,18 +206,24 @@ mod tests {
 
     #[test]
     fn the_rpc_keeps_its_bytes() {
-        let request = AdmitRequest {
+        let request = VerifyRequest {
             group: GroupId(7),
             producer: Producer { id: 5, epoch: 2 },
             adds: true,
             transactional_id: "tx".to_owned(),
         };
-        ADMIT
+        VERIFY_TRANSACTION
             .request
             .assert_bytes(&request, "0700000000000000 0500000000000000 0200 01 02000000 7478");
-        ADMIT.response.assert_bytes(&Ok(()), "00");
-        ADMIT.response.assert_bytes(&Err(TransactionError::Loading), "02");
-        assert!(matches!(ADMIT.response.read("ff"), Ok(Err(TransactionError::Unavailable))));
-        assert!(ADMIT.response.read("").is_err() && ADMIT.response.read("00 00").is_err());
+        VERIFY_TRANSACTION.response.assert_bytes(&Ok(()), "00");
+        VERIFY_TRANSACTION.response.assert_bytes(&Err(TransactionError::Loading), "02");
+        assert!(matches!(
+            VERIFY_TRANSACTION.response.read("ff"),
+            Ok(Err(TransactionError::Unavailable))
+        ));
+        assert!(
+            VERIFY_TRANSACTION.response.read("").is_err()
+                && VERIFY_TRANSACTION.response.read("00 00").is_err()
+        );
     }
 }

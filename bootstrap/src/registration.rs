@@ -34,6 +34,9 @@ use crate::formation_driver::FormationError;
 use crate::places::Contacts;
 use crate::retention;
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_bootstrap::admission";
+
 /// The time in which a member has to respond. It waits for the consent of a majority.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 /// Between two rounds of requests.
@@ -179,7 +182,7 @@ pub(crate) async fn ask(
         let text = why_waiting(own, waits, &reasons);
         if shard.now() >= report_at {
             report_at = shard.now() + REPORT_INTERVAL;
-            tracing::warn!("{text}");
+            tracing::warn!(target: LOG_TARGET, "{text}");
         }
         waiting.set(text);
         shard.sleep(pause).await;
@@ -265,13 +268,17 @@ async fn admit(
                 false => Command::AdmitNode { node, node_uuid },
             };
         match broker.submit_for(Origin::Join, command).await {
-            Ok(_) => tracing::info!(target: "audit", host = from.address.host, "Node {node} is admitted to the cluster"),
-            Err(SubmitError::Refused(MetaError::BrokerIdTaken { .. })) => tracing::warn!(
-                "node {node} is not admitted: a member with this id has another data directory; remove the \
-                 old node {node} from the cluster first, or give the new one another node_id"
-            ),
+            Ok(_) => {
+                tracing::info!(target: "audit", host = from.address.host, "Node {node} is admitted to the cluster")
+            }
+            Err(SubmitError::Refused(MetaError::BrokerIdTaken { .. })) => {
+                tracing::warn!(target: LOG_TARGET,
+                    "node {node} is not admitted: a member with this id has another data directory; remove the \
+                     old node {node} from the cluster first, or give the new one another node_id"
+                )
+            }
             Err(error) => {
-                tracing::warn!("node {node} cannot be admitted now: {error}");
+                tracing::warn!(target: LOG_TARGET, "node {node} cannot be admitted now: {error}");
                 return None;
             }
         }
@@ -385,7 +392,7 @@ async fn register(broker: &Broker, from: &Sender) -> Option<()> {
     let command = Command::RegisterBroker { node, node_uuid, endpoints, rack };
     let registered = broker.submit_for(Origin::Join, command).await;
     registered
-        .map_err(|error| tracing::warn!("node {node} cannot be admitted now: {error}"))
+        .map_err(|error| tracing::warn!(target: LOG_TARGET, "node {node} cannot be admitted now: {error}"))
         .ok()?;
     Some(())
 }
