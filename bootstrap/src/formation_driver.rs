@@ -22,10 +22,10 @@ use replication::{
 use rt::local::{channel, oneshot};
 use rt::{Dir, Shard};
 use shards::config::PeerOptions;
-use shards::connections::orders::Order;
+use shards::connections::operator_requests::OperatorRequest;
 use shards::connections::waiting::Reason;
 use shards::nodes::raft_address;
-use shards::orders::Outcome;
+use shards::operator_requests::Outcome;
 use shards::Broker;
 use wal::NodeId;
 
@@ -89,7 +89,7 @@ pub(crate) enum Input {
     /// The cluster has admitted this node. The sender is used when that is durable.
     Joined(Asker),
     /// Of an operator.
-    Order(Order, oneshot::Sender<Outcome>),
+    OperatorRequest(OperatorRequest, oneshot::Sender<Outcome>),
     /// The metadata can be asked from now on.
     Serving(Broker),
 }
@@ -164,7 +164,7 @@ async fn listen(
                 kept.push(Input::Found(CALLER, [address_of(&message)].into()));
             }
             // These get no response: their senders repeat them.
-            Input::Request(..) | Input::Order(..) | Input::Member(_) => {}
+            Input::Request(..) | Input::OperatorRequest(..) | Input::Member(_) => {}
             // Methods of discovery report each finding only once.
             other => kept.push(other),
         }
@@ -568,7 +568,9 @@ impl Driver {
                 self.give_up(FormationError::KnownTo(node));
             }
             Input::Taken | Input::Member(_) | Input::StandsAlone(_) => {}
-            Input::Order(order, sender) => return self.obey(order, machine, sender),
+            Input::OperatorRequest(request, sender) => {
+                return self.handle_operator_request(request, machine, sender)
+            }
             Input::Heard(place, node) => {
                 self.census.on_response(&place, node, self.shard.now());
                 self.places.on_response(place, node, self.shard.now());

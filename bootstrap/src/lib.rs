@@ -23,7 +23,7 @@ mod identity;
 mod last_start;
 mod level;
 mod membership;
-mod orders;
+mod operator_requests;
 mod places;
 mod registration;
 mod removal;
@@ -241,7 +241,7 @@ async fn start_in_steps(
     let network = joined.as_ref().map(|joined| joined.network.clone());
     let mut membership = membership::of_shard(shard, options, &prepared, network)?;
     if let (Some(membership), Some(joined)) = (&mut membership, &joined) {
-        membership.orders = Some(Rc::new(joined.inbox.clone()));
+        membership.operator_handler = Some(Rc::new(joined.inbox.clone()));
     }
     let starting = Box::pin(start_shard(shard, options, &data, &prepared, membership));
     let broker = match rt::either(starting, tell_replay(shard, &reason)).await {

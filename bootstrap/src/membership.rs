@@ -346,6 +346,6 @@ pub(crate) fn of_shard(
         told,
         initial_members: initial_members(prepared),
         replica: identity.metadata_replica.unwrap_or(initial_replica),
-        orders: None,
+        operator_handler: None,
     }))
 }

@@ -24,7 +24,7 @@ pub use shard::controller::levels::Release;
 pub use shard::controller::offline;
 pub use shard::controller::{End, UNTRUSTED};
 pub use shard::disk_failure;
-pub use shard::nodes::orders;
+pub use shard::nodes::operator_requests;
 pub use shard::replicas::storage;
 pub use shard::{nodes, Broker, META_SHARD};
 pub use {coordinators, log, metadata};

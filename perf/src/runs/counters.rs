@@ -76,7 +76,7 @@ pub(crate) fn of_callgrind(
     pid: u32,
     load: impl FnOnce() -> Result<(), PerfError>,
 ) -> Result<Figures, PerfError> {
-    let control = |order| lab::run(Command::new("vgdb").arg(format!("--pid={pid}")).arg(order));
+    let control = |command| lab::run(Command::new("vgdb").arg(format!("--pid={pid}")).arg(command));
     control("zero")?;
     load()?;
     control("dump")?;

@@ -8,13 +8,14 @@ use shards::shard::rpc::{Rpc, RpcHandler, RpcId};
 use shards::Broker;
 
 use crate::control::coordinator::{self, Copy, Outcome};
-use crate::control::orders;
+use crate::control::operator_requests;
 use crate::copy::report::{self, Report, Request};
-use crate::http::{Order, Refusal};
+use crate::http::{LinkRequest, Refusal};
 use crate::source;
 
 /// An operator's request, for the controller. The response has the body of the HTTP response.
-pub(crate) const ORDER: Rpc<Order, Result<String, Refusal>> = Rpc::json(RpcId::LinkChange);
+pub(crate) const LINK_CHANGE: Rpc<LinkRequest, Result<String, Refusal>> =
+    Rpc::json(RpcId::LinkChange);
 /// How far the partitions of a link are. It also closes those that are promoted.
 pub(crate) const REPORT: Rpc<Request, Vec<Report>> = Rpc::json(RpcId::LinkReport);
 /// To the coordinator of the groups.
@@ -25,7 +26,7 @@ pub(crate) const PROBE: Rpc<(String, String), Option<String>> = Rpc::json(RpcId:
 pub(crate) const SPACE: Rpc<(), u64> = Rpc::json(RpcId::LinkSpace);
 
 pub(crate) const HANDLERS: &[RpcHandler] = shards::rpcs! { broker;
-    ORDER, Meta, order => Some(orders::carry_out(&broker, &order).await);
+    LINK_CHANGE, Meta, request => Some(operator_requests::carry_out(&broker, &request).await);
     REPORT, Meta, request => Some(report::of_node(&broker, request).await);
     OFFSETS, Any, (home, copies) => Some(coordinator::respond(&broker, &home, copies).await);
     PROBE, Meta, request => Some(source::probe(&broker, request).await.err());

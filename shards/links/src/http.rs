@@ -40,7 +40,7 @@ pub(crate) enum Verb {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Order {
+pub(crate) struct LinkRequest {
     pub verb: Verb,
     parameters: BTreeMap<String, String>,
 }
@@ -57,7 +57,7 @@ pub(crate) const ROUTES: &[Endpoint] = shards::endpoints! { broker, request;
 
 async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpResponse {
     let asking = async {
-        let order = Order::read(verb, request).map_err(|mistake| (400, mistake))?;
+        let link_request = LinkRequest::read(verb, request).map_err(|mistake| (400, mistake))?;
         let level = broker.image().require_level(shards::metadata::LINKS_LEVEL, "a link");
         level.map_err(|error| (409, error.to_string()))?;
         let silent = || {
@@ -67,7 +67,8 @@ async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpResp
             Some(_) => broker.leadership(META_GROUP).leader.ok_or_else(silent)?,
             None => broker.node_id(),
         };
-        let response = calls::ORDER.send_to_node(broker, controller, &order, TIMEOUT).await;
+        let response =
+            calls::LINK_CHANGE.send_to_node(broker, controller, &link_request, TIMEOUT).await;
         response.unwrap_or_else(|| Err::<String, Refusal>(silent()))
     };
     match asking.await {
@@ -80,8 +81,8 @@ async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpResp
     }
 }
 
-impl Order {
-    fn read(verb: Verb, request: &HttpRequest) -> Result<Order, String> {
+impl LinkRequest {
+    fn read(verb: Verb, request: &HttpRequest) -> Result<LinkRequest, String> {
         let known: &[&str] = match verb {
             Verb::Create => &[
                 "name",
@@ -109,7 +110,7 @@ impl Order {
                 return Err(format!("`{name}` is given twice"));
             }
         }
-        Ok(Order { verb, parameters })
+        Ok(LinkRequest { verb, parameters })
     }
 
     pub(crate) fn text(&self, name: &str) -> Option<&str> {

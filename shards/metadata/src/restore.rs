@@ -24,7 +24,7 @@ use super::state::State;
 pub struct Restore {
     /// A random number.
     pub id: u64,
-    /// The restore point that is restored, and the newest one at the time of the order.
+    /// The restore point that is restored, and the newest one at the time of the request.
     pub point: u64,
     pub newest: u64,
     /// None: the whole cluster.

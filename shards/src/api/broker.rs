@@ -152,7 +152,7 @@ impl Admin for Broker {
     }
 
     async fn replace_node(&self, node: NodeId) -> Result<(), ReplaceError> {
-        replacement::order(self, node, false).await.map(drop)
+        replacement::request_replacement(self, node, false).await.map(drop)
     }
 
     async fn elect_unclean(

@@ -1,6 +1,6 @@
 //! Writes the restore points while this node leads `__meta`, and has the garbage collected.
 //!
-//! It writes nothing to a prefix that it does not own (`ownership.rs`), unless an operator has ordered a restore of it.
+//! It writes nothing to a prefix that it does not own (`ownership.rs`), unless an operator has requested a restore of it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,7 +21,7 @@ use serde_json::json;
 use super::documents::*;
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::{calls, Bucket};
-use crate::backup::order::{self, Plan, Refusal, Wish};
+use crate::backup::restore_request::{self, Plan, Refusal, Wish};
 use crate::backup::{reclaim, restore};
 use crate::http::{json, parameters};
 use crate::shard::feature::Endpoint;
@@ -159,7 +159,8 @@ async fn begin(
     bucket: &Bucket,
     parameters: Vec<(String, String)>,
 ) -> Result<RestorePlan, Mistake> {
-    let plan = order::carry_out(broker, bucket, &wish(parameters)?).await.map_err(refused)?;
+    let plan =
+        restore_request::carry_out(broker, bucket, &wish(parameters)?).await.map_err(refused)?;
     let Plan { restore, point: chosen, topics, users, acls, was_running, earlier_point, forecast } =
         plan;
     Ok(RestorePlan {

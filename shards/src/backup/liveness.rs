@@ -8,7 +8,7 @@ use std::time::Duration;
 use backup::{heartbeat, Catalog};
 use metadata::META_GROUP;
 
-use super::order::Refusal;
+use super::restore_request::Refusal;
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::Bucket;
 use crate::shard::Broker;

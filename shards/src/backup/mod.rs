@@ -1,6 +1,7 @@
 //! Backup and restore as work of the whole cluster. The leader of `__meta` drives both, on shard 0.
 //!
-//! `driver` writes a restore point for each `cycle`, and a `last_restore_point` for a stop. `order` turns an operator's wish into a restore, and `restore` leads it to
+//! `driver` writes a restore point for each `cycle`, and a `last_restore_point` for a stop.
+//! `restore_request` begins an operator's restore, and `restore` leads it to
 //! its end; `losses` says what it will lack. `reclaim` takes a prefix back. What each shard does for them is in `bucket`.
 
 mod bucket;
@@ -12,9 +13,9 @@ pub(crate) mod last_restore_point;
 mod liveness;
 mod losses;
 mod metrics;
-pub(crate) mod order;
 pub(crate) mod reclaim;
 pub(crate) mod restore;
+pub(crate) mod restore_request;
 mod restored_users;
 
 use std::time::Duration;

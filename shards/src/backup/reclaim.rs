@@ -9,7 +9,7 @@ use backup::format::{Quality, Summary};
 use backup::Catalog;
 
 use super::documents::Reclaimed;
-use super::order::{self, Refusal, Wish};
+use super::restore_request::{self, Refusal, Wish};
 use super::{driver, liveness};
 use crate::backup::bucket::ownership::{self, Ownership};
 use crate::backup::bucket::{view, Bucket};
@@ -20,7 +20,7 @@ pub(crate) async fn carry_out(
     bucket: &Bucket,
     wish: &Wish,
 ) -> Result<Reclaimed, Refusal> {
-    order::await_metadata(broker).await?;
+    restore_request::await_metadata(broker).await?;
     let (store, mark, image) = (bucket.store(), ownership::mark(broker), broker.image());
     let (newest, ownership) = view::refresh(broker, bucket, true).await?;
     let own = match ownership {

@@ -13,5 +13,5 @@ mod refusal_log;
 pub mod users;
 pub mod waiting;
 
-pub use crate::http::{self, orders};
+pub use crate::http::{self, operator_requests};
 pub use dispatch::respond;

@@ -21,9 +21,9 @@ use super::metrics_port::MetricsOnly;
 pub use super::reason::{Findings, Method, Reason, Sought};
 use crate::config::Options;
 use crate::http::login_rate::LoginRate;
-use crate::http::orders::{self, Order};
+use crate::http::operator_requests::{self, OperatorRequest};
 use crate::http::{self, gate};
-use crate::shard::nodes::orders::Orders;
+use crate::shard::nodes::operator_requests::OperatorRequestHandler;
 
 /// Of each port. No request waits here, so few are enough.
 const CONNECTIONS_MAX: usize = 64;
@@ -45,7 +45,7 @@ impl WaitingRoom {
         shard: &Shard,
         options: &Options,
         reason: Reason,
-        orders: Rc<dyn Orders>,
+        handler: Rc<dyn OperatorRequestHandler>,
     ) -> io::Result<Option<Self>> {
         let mut ports = Vec::new();
         if options.http_on_kafka_port && options.kafka_port > 0 {
@@ -75,7 +75,7 @@ impl WaitingRoom {
             network,
             options: options.clone(),
             reason,
-            orders,
+            operator_handler: handler,
             sites: Cell::new(None),
         });
         let closing = Notify::new();
@@ -151,7 +151,7 @@ struct Responder {
     network: net::Network,
     options: Options,
     reason: Reason,
-    orders: Rc<dyn Orders>,
+    operator_handler: Rc<dyn OperatorRequestHandler>,
     sites: Cell<Option<Sites>>,
 }
 
@@ -188,7 +188,7 @@ impl net::Service for Responder {
             Ok(entry) => entry,
             Err(refusal) => return Box::pin(std::future::ready(refusal)),
         };
-        let responding: LocalFuture<_> = match Order::parse(&request) {
+        let responding: LocalFuture<_> = match OperatorRequest::parse(&request) {
             None if request.method == "POST" && request.path == "/admin/report" => {
                 let (shard, node) = (self.shard.clone(), self.options.settings.node().0);
                 let why = format!("Node {node} knows only its own process: {}", self.reason.text());
@@ -199,9 +199,11 @@ impl net::Service for Responder {
             }
             None => Box::pin(std::future::ready(self.respond(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),
-            Some(Ok(order)) => {
-                let orders = self.orders.clone();
-                Box::pin(async move { orders::respond(order.carry_out(orders).await) })
+            Some(Ok(operator_request)) => {
+                let handler = self.operator_handler.clone();
+                Box::pin(async move {
+                    operator_requests::respond(operator_request.carry_out(handler).await)
+                })
             }
         };
         Box::pin(async move { gate::settled(entry, responding.await) })

@@ -58,7 +58,7 @@ fn refusal(broker: &Broker, error: &MetaError) -> String {
 }
 
 async fn replace(broker: &Broker, node: NodeId, accepts_loss: bool) -> HttpResponse {
-    let reason = match replacement::order(broker, node, accepts_loss).await {
+    let reason = match replacement::request_replacement(broker, node, accepts_loss).await {
         Ok(losses) => {
             return json(200, &json!(Replacement { node: node.0, removed: true, losses }))
         }

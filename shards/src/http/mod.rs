@@ -20,7 +20,7 @@ mod health;
 mod leader_requests;
 pub(crate) mod login_rate;
 mod member_requests;
-pub mod orders;
+pub mod operator_requests;
 pub mod parameters;
 mod reassignments;
 mod rebalance;
@@ -45,7 +45,7 @@ use crate::shard::feature::{Access, Endpoint};
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::{address, controller, warnings};
 pub use health::why_not_ready;
-use orders::Order;
+use operator_requests::OperatorRequest;
 
 const METRICS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const JSON: &str = "application/json";
@@ -169,22 +169,23 @@ async fn bug_report(broker: &Broker, request: &HttpRequest) -> HttpResponse {
     json(200, &serde_json::json!({ "status": status, "nodes": nodes, "missing": missing }))
 }
 
-/// Shard 0 takes the orders.
+/// Shard 0 handles these requests.
 async fn carry_out(broker: &Broker, request: &HttpRequest) -> HttpResponse {
-    let order = match Order::parse(request).expect("the route is that of an order") {
-        Ok(order) => order,
-        Err(mistake) => return mistake,
-    };
+    let operator_request =
+        match OperatorRequest::parse(request).expect("the route is that of an order") {
+            Ok(operator_request) => operator_request,
+            Err(mistake) => return mistake,
+        };
     let outcome = broker.call(META_SHARD, move |broker| async move {
-        match broker.nodes().membership().and_then(|membership| membership.orders.clone()) {
-            Some(orders) => order.carry_out(orders).await,
+        match broker.nodes().membership().and_then(|membership| membership.operator_handler.clone()) {
+            Some(handler) => operator_request.carry_out(handler).await,
             None => Err(
                 "this node stands alone: start it with `bootstrap` or [[peers]], so that others can join it"
                     .to_owned(),
             ),
         }
     });
-    orders::respond(outcome.await)
+    operator_requests::respond(outcome.await)
 }
 
 /// Why requests must not use this host name, if that is so.

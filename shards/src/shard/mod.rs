@@ -36,6 +36,6 @@ pub use broker::{Broker, META_SHARD};
 pub use controller::offline;
 pub use coordination::{leader_calls, markers, verification};
 pub use disks::returned::set_aside_superseded;
-pub use nodes::orders;
+pub use nodes::operator_requests;
 pub(crate) use replicas::partition_table;
 pub use replicas::{import, placement, storage};

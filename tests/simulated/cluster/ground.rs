@@ -25,8 +25,8 @@ pub const CLONE: usize = 0;
 pub const LIMIT: Duration = Duration::from_secs(60);
 /// So that some batches are staged, and most are not.
 pub const STAGED_MIN_BYTES: u32 = 5_000;
-/// How often a shard looks for an order to stop, or to change its memory.
-const ORDER_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a shard looks for a request to stop, or to change its memory.
+const REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// What a stop in order may take for its segments.
 const STOP_LIMIT: Duration = Duration::from_secs(4);
 /// The slowest disk takes five seconds for each operation, and a stop may wait for more than ten.
@@ -39,15 +39,15 @@ type Starts = Rc<RefCell<BTreeMap<i32, u32>>>;
 /// Every cluster id that a broker served.
 type Ids = Rc<RefCell<BTreeSet<String>>>;
 type Edit = Box<dyn Fn(&mut [u8])>;
-type Stops = Rc<RefCell<StopOrders>>;
+type Stops = Rc<RefCell<StopRequests>>;
 /// A broker that goes on alone at its next start.
 type Survivor = Rc<Cell<Option<i32>>>;
 
 #[derive(Default)]
-struct StopOrders {
+struct StopRequests {
     /// Brokers that are to stop in order.
     given: BTreeSet<i32>,
-    /// Brokers that take no such order yet, because their first shard is starting.
+    /// Brokers that take no such request yet, because their first shard is starting.
     starting: BTreeSet<i32>,
     /// See [`Cluster::edit_memory`].
     edit: Option<MemoryEdit>,
@@ -432,7 +432,7 @@ impl Cluster {
     ) {
         let (edit, done) = (Box::new(edit), BTreeSet::new());
         self.stops.borrow_mut().edit = Some(MemoryEdit { node, topic, edit, done });
-        self.sim.run_for(ORDER_INTERVAL + Duration::from_millis(10));
+        self.sim.run_for(REQUEST_POLL_INTERVAL + Duration::from_millis(10));
         self.stops.borrow_mut().edit = None;
     }
 
@@ -578,7 +578,7 @@ async fn broker(
             }
             while !stops.borrow().given.contains(&(node as i32)) {
                 stops.borrow_mut().edit.iter_mut().for_each(|edit| edit.make(node, &broker));
-                let pause = shard.sleep(ORDER_INTERVAL);
+                let pause = shard.sleep(REQUEST_POLL_INTERVAL);
                 if shard.id() != ShardId(0) {
                     pause.await;
                 } else if let rt::Either::Left(reason) =

@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::json;
 use shards::backup::documents::Reclaimed;
 
-use super::{document, restore::order};
+use super::{document, restore::post_request};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::output::{note, plain};
 use crate::cli::report::Format;
@@ -37,7 +37,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let [takes_over, accepts_loss] = ["take-over", "accept-loss"].map(|id| matches.get_flag(id));
     let (bootstrap, path) =
         (bootstrap(), format!("/backup/reclaim?take_over={takes_over}&accept_loss={accepts_loss}"));
-    let response = on_shard(async move |shard| order(&shard, &bootstrap, &path).await)?;
+    let response = on_shard(async move |shard| post_request(&shard, &bootstrap, &path).await)?;
     let done = document::<Reclaimed>(response)?;
     let url = plain(&done.url);
     let text = match done.from_point {

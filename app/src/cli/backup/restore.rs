@@ -1,4 +1,4 @@
-//! `chronik-server backup restore`: orders a restore, and shows how far it is.
+//! `chronik-server backup restore`: requests a restore, and shows how far it is.
 //!
 //! The cluster does the work, so the command can be interrupted, and run again to go on watching.
 
@@ -93,7 +93,8 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         (bootstrap(), matches.get_flag("dry-run"), matches.get_flag("cancel"));
     let format = Format::of(matches);
     on_shard(async move |shard| {
-        let response = order(&shard, &bootstrap, &format!("/backup/restore?{query}")).await?;
+        let response =
+            post_request(&shard, &bootstrap, &format!("/backup/restore?{query}")).await?;
         let plan = document::<RestorePlan>(response)?;
         let outcome = match (is_dry_run, cancels) {
             (false, true) => Outcome::Cancelled,
@@ -151,7 +152,11 @@ impl Outcome {
 }
 
 /// Repeats a request while the node says that it may succeed later.
-pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<Response, Failure> {
+pub(super) async fn post_request(
+    shard: &Shard,
+    bootstrap: &str,
+    path: &str,
+) -> Result<Response, Failure> {
     let (mut until, mut told) = (shard.now() + TIMEOUT, String::new());
     loop {
         let reason = match http::of_any(shard, bootstrap, "POST", path).await {

@@ -37,7 +37,7 @@ pub(crate) fn join_command() -> Command {
 }
 
 pub(crate) fn init(matches: &ArgMatches) -> Result<(), Failure> {
-    order(matches, "/cluster/init".to_owned())
+    post_request(matches, "/cluster/init".to_owned())
 }
 
 pub(crate) fn join(matches: &ArgMatches) -> Result<(), Failure> {
@@ -46,10 +46,10 @@ pub(crate) fn join(matches: &ArgMatches) -> Result<(), Failure> {
     if !address.chars().all(is_legal) {
         return Err(Failure::new(Exit::Usage, format!("{address} is not HOST or HOST:PORT")));
     }
-    order(matches, format!("/cluster/join?address={address}"))
+    post_request(matches, format!("/cluster/join?address={address}"))
 }
 
-fn order(matches: &ArgMatches, path: String) -> Result<(), Failure> {
+fn post_request(matches: &ArgMatches, path: String) -> Result<(), Failure> {
     let Response { status, body } = http::ask("POST", path)?;
     if status != 200 {
         return Err(Failure::new(Exit::Failed, body.trim()));

@@ -40,7 +40,7 @@ pub(crate) fn rereplicate(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
         cluster.end(3, Signal::KILL)?;
         cluster.node(3).lose_disk()?;
         thread::sleep(Duration::from_secs(2));
-        order(turn, cluster, &["remove", "3", "--replace"])?;
+        cluster_command(turn, cluster, &["remove", "3", "--replace"])?;
         cluster.begin_again(3)
     })
 }
@@ -48,11 +48,11 @@ pub(crate) fn rereplicate(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 /// Partitions with two replicas get a third.
 pub(crate) fn reassign(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     copy(turn, 2, |turn, cluster| {
-        order(turn, cluster, &["rebalance", "--replication-factor", "3", "--no-wait"])
+        cluster_command(turn, cluster, &["rebalance", "--replication-factor", "3", "--no-wait"])
     })
 }
 
-/// Node 3 starts with an empty directory as soon as it is killed, and nobody gives an order.
+/// Node 3 starts with an empty directory as soon as it is killed, and nobody sends a request.
 pub(crate) fn rereplicate_empty(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut cluster = Cluster::settled(turn, &[])?;
     let partitions = turn.scaled(2_000) as usize;
@@ -120,7 +120,11 @@ fn is_copying(cluster: &Cluster, since: Instant) -> Result<bool, PerfError> {
 }
 
 /// Runs `chronik-server cluster` with these words.
-fn order(turn: &mut Turn<'_>, cluster: &Cluster, words: &[&str]) -> Result<(), PerfError> {
+fn cluster_command(
+    turn: &mut Turn<'_>,
+    cluster: &Cluster,
+    words: &[&str],
+) -> Result<(), PerfError> {
     turn.note("chronik-server cluster", words);
     let mut command = Command::new(turn.tools.server_of(turn.subject)?);
     run(command.arg("cluster").args(words).args(["-b", &cluster.address()])).map(drop)

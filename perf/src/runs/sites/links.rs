@@ -1,6 +1,6 @@
 //! The network of three sites: a namespace for each, and links between them that delay and can be blocked.
 //!
-//! `links.py` passes the packets, and this file gives it orders. While [`Links`] exists, the thread
+//! `links.py` passes the packets, and this file sends it commands. While [`Links`] exists, the thread
 //! that made it is in the clients' namespace, and so are the threads and processes that it starts.
 //! They reach every site without delay, also one that is isolated. The machine's own network is
 //! never changed.
@@ -61,25 +61,25 @@ impl Links {
         b: i32,
         round_trip_ms: u32,
     ) -> Result<(), PerfError> {
-        self.order(&format!("delay {a} {b} {round_trip_ms}")).map(drop)
+        self.send_command(&format!("delay {a} {b} {round_trip_ms}")).map(drop)
     }
 
     /// Drops all packets between two sites, without telling the sender.
     pub(crate) fn block(&mut self, a: i32, b: i32) -> Result<(), PerfError> {
-        self.order(&format!("cut {a} {b}")).map(drop)
+        self.send_command(&format!("cut {a} {b}")).map(drop)
     }
 
     pub(crate) fn heal(&mut self, a: i32, b: i32) -> Result<(), PerfError> {
-        self.order(&format!("heal {a} {b}")).map(drop)
+        self.send_command(&format!("heal {a} {b}")).map(drop)
     }
 
     /// The bytes of all packets that one site has passed to another.
     pub(crate) fn passed_bytes(&mut self, from: i32, to: i32) -> Result<u64, PerfError> {
-        let response = self.order(&format!("bytes {from} {to}"))?;
+        let response = self.send_command(&format!("bytes {from} {to}"))?;
         response.trim().parse().map_err(|_| PerfError::Malformed("a command to the links"))
     }
 
-    fn order(&mut self, line: &str) -> Result<String, PerfError> {
+    fn send_command(&mut self, line: &str) -> Result<String, PerfError> {
         let input = self.process.stdin.as_mut().expect("it is piped");
         let sent = input.write_all(format!("{line}\n").as_bytes());
         sent.map_err(PerfError::io("a command to the links"))?;

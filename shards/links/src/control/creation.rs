@@ -9,7 +9,7 @@ use shards::Broker;
 use super::survey::Survey;
 use super::{acls, submit, topics, Selection};
 use crate::documents::{Plan, Skipped};
-use crate::http::{Order, Refusal};
+use crate::http::{LinkRequest, Refusal};
 use crate::notes;
 use crate::source::Source;
 
@@ -19,11 +19,12 @@ const RATE_MIN: u64 = 1024;
 /// With this many blocks, producer ids stay exact in JavaScript.
 const PRODUCER_ID_BLOCKS: u64 = 1 << 12;
 
-pub(super) async fn order(broker: &Broker, order: &Order) -> Result<Plan, Refusal> {
-    let (name, adopts, is_dry) = (order.name()?, order.flag("adopt")?, order.flag("dry_run")?);
+pub(super) async fn create(broker: &Broker, request: &LinkRequest) -> Result<Plan, Refusal> {
+    let (name, adopts, is_dry) =
+        (request.name()?, request.flag("adopt")?, request.flag("dry_run")?);
     let (mut link, image, never) =
-        (wanted(order).map_err(|why| (400, why))?, broker.image(), |why| (409, why));
-    if adopts && order.text("topics").is_none() {
+        (wanted(request).map_err(|why| (400, why))?, broker.image(), |why| (409, why));
+    if adopts && request.text("topics").is_none() {
         let why =
             "an adopted topic takes no more writes, so name them with --topics; '.*' adopts all";
         return Err((400, why.to_owned()));
@@ -46,7 +47,7 @@ pub(super) async fn order(broker: &Broker, order: &Order) -> Result<Plan, Refusa
     });
     skipped.extend(topics::create(broker, name, (&new, &configs), true).await);
     let topics = new.iter().map(|it| it.0.to_owned()).filter(|it| !skipped.contains_key(it));
-    let syncs_acls = order.flag("sync_acls")?;
+    let syncs_acls = request.flag("sync_acls")?;
     let mut plan = Plan {
         topics: topics.collect(),
         skipped: skipped.into_iter().map(|(topic, reason)| Skipped { topic, reason }).collect(),
@@ -116,14 +117,14 @@ async fn check_acls(survey: &Survey<'_>, syncs: bool) -> Result<Vec<String>, Str
     }
 }
 
-fn wanted(order: &Order) -> Result<Link, String> {
-    let expression = |name, default| match order.text(name).unwrap_or(default) {
+fn wanted(request: &LinkRequest) -> Result<Link, String> {
+    let expression = |name, default| match request.text(name).unwrap_or(default) {
         long if long.len() > EXPRESSION_MAX_BYTES => {
             Err(format!("`{name}` has more than {EXPRESSION_MAX_BYTES} bytes"))
         }
         expression => Ok(expression.to_owned()),
     };
-    let rate = order
+    let rate = request
         .text("bytes_per_second")
         .unwrap_or("0")
         .parse()

@@ -11,7 +11,7 @@ mod creation;
 mod explicit_configs;
 mod groups;
 mod losses;
-pub(crate) mod orders;
+pub(crate) mod operator_requests;
 mod promotion;
 mod source_groups;
 pub(crate) mod status;
@@ -189,7 +189,7 @@ fn tombstones_kept_ms(broker: &Broker, mirror: &Mirror) -> Option<i64> {
 }
 
 async fn submit(broker: &Broker, step: LinkStep) -> Result<(), String> {
-    // A link updates its mirrors by itself. All other steps are an operator's orders.
+    // A link updates its mirrors by itself. All other steps are an operator's requests.
     let origin = match &step {
         LinkStep::Update(mirrors) => mirrors.first().map(|it| Origin::Link(it.link.to_string())),
         _ => None,

@@ -1,6 +1,6 @@
 //! Takes mirrors through the stages of a promotion or an adoption.
 //!
-//! Mirrors that were ordered together have one attempt and are checked together, since a transaction may span them.
+//! Mirrors that were requested together have one attempt and are checked together, since a transaction may span them.
 //! Once there is no way back, each continues alone, so that an offline partition holds up no other topic.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::copy::report::{gather, is_changing, Reports};
 use crate::documents::{GroupStatus, Promotion};
-use crate::http::{Order, Refusal};
+use crate::http::{LinkRequest, Refusal};
 use crate::source::Source;
 
 /// For so long the source must have taken no writes.
@@ -182,18 +182,18 @@ async fn finish_copying(
     Ok(())
 }
 
-/// Begins a promotion if it is possible now. The operator repeats the order until nothing is awaited.
-pub(super) async fn order(
+/// Begins a promotion if it is possible now. The operator repeats the request until nothing is awaited.
+pub(super) async fn promote(
     broker: &Broker,
     view: &View,
     link: &Link,
-    order: &Order,
+    request: &LinkRequest,
 ) -> Result<Promotion, Refusal> {
     let (forces, accepts_loss, image) =
-        (order.flag("force")?, order.flag("accept_loss")?, broker.image());
+        (request.flag("force")?, request.flag("accept_loss")?, broker.image());
     let mut meant =
         Vec::from_iter(image.links().of(&view.name).filter(|it| it.stage != Stage::Refused));
-    if let Some(names) = order.text("topics") {
+    if let Some(names) = request.text("topics") {
         if let Some(name) = names.split(',').find(|name| !meant.iter().any(|it| &*it.name == *name))
         {
             return Err((

@@ -66,7 +66,7 @@ pub(crate) fn must_download(config: &TopicConfig) -> bool {
     config.cleanup.compact || config.tiered_storage.deletes_remote
 }
 
-/// The settings of one topic may change during its restore, so its order has decided.
+/// The settings of one topic may change during its restore, so the restore request has decided.
 fn downloads(restore: &Restore, config: &TopicConfig) -> bool {
     restore.download || (restore.topic.is_none() && must_download(config))
 }

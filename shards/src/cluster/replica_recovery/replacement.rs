@@ -69,7 +69,7 @@ fn named(losses: &[String]) -> String {
 }
 
 /// For an operator. Returns what has happened to the partitions that needed the node.
-pub(crate) async fn order(
+pub(crate) async fn request_replacement(
     broker: &Broker,
     node: NodeId,
     accepts_loss: bool,

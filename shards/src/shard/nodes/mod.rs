@@ -11,7 +11,7 @@ pub(crate) mod distances;
 mod gaps;
 mod last_leaders;
 pub(crate) mod links;
-pub mod orders;
+pub mod operator_requests;
 mod relapses;
 pub(crate) mod stale_names;
 pub(crate) mod view;
@@ -37,7 +37,7 @@ use super::nodes::clocks::Clocks;
 use super::nodes::departures::Departures;
 use super::nodes::gaps::Gaps;
 use super::nodes::last_leaders::LastLeaders;
-use super::nodes::orders::Orders;
+use super::nodes::operator_requests::OperatorRequestHandler;
 use super::nodes::relapses::Relapses;
 use super::nodes::stale_names::StaleNames;
 
@@ -55,8 +55,8 @@ pub struct Membership {
     pub initial_members: Vec<Member>,
     /// This node's replica of `__meta`.
     pub replica: ReplicaId,
-    /// Who takes an operator's orders about the cluster. On shard 0 only.
-    pub orders: Option<Rc<dyn Orders>>,
+    /// Who takes an operator's requests about the cluster. On shard 0 only.
+    pub operator_handler: Option<Rc<dyn OperatorRequestHandler>>,
 }
 
 impl Membership {

@@ -94,7 +94,7 @@ fn lose_everything(seed: u64) -> Result<usize, String> {
     old.restored(any)?.judge(any, &work)?;
     let last = *consistent_restore_points(&old.bucket).last().expect("there is one");
     let new = old.successor();
-    new.order(&format!("point={last}"))?;
+    new.request_restore(&format!("point={last}"))?;
     new.trouble_bucket();
     for _ in 0..2 {
         new.stage.round()?;

@@ -17,7 +17,7 @@ fn nodes_that_have_waited_for_a_restore_keep_the_old_history() {
     cluster.sim.jump_wall_clock(cluster.node(1), 3 * 24 * HOUR.as_millis() as i64);
     // The first garbage collection is due after ten minutes.
     new.wait(610);
-    new.order("take_over=true").unwrap();
+    new.request_restore("take_over=true").unwrap();
     new.await_restore();
     new.wait(5);
     assert_eq!(restore_points(&new.bucket)[0].number, 1, "the oldest points are deleted");

@@ -68,7 +68,7 @@ fn the_loss_of_an_only_copy_is_reported_until_it_is_put_back() {
     let objects = site.bucket.objects();
     site.remove(&["segments/"]);
     site.await_status("has lost the only copy of offsets");
-    let refusal = site.successor().order("take_over=true").unwrap_err();
+    let refusal = site.successor().request_restore("take_over=true").unwrap_err();
     assert!(
         refusal.contains("of tiered-0 are lost") && refusal.contains("--accept-loss"),
         "{refusal}"
@@ -130,13 +130,13 @@ fn a_corrupt_restore_point_costs_only_its_own_records_and_needs_consent() {
     let pack = old.keys_in("packs/").into_iter().find(|key| !packs.contains(key)).unwrap();
     let restore_point = pack["packs/".len()..][..20].parse::<u64>().unwrap() + 1;
     old.bucket.tamper(&Summary::key(restore_point), None);
-    old.successor().order("take_over=true").expect("the copy is used");
+    old.successor().request_restore("take_over=true").expect("the copy is used");
     old.lose_restore_point(restore_point);
     let new = old.successor();
-    let refusal = new.order("take_over=true").unwrap_err();
+    let refusal = new.request_restore("take_over=true").unwrap_err();
     assert!(refusal.contains(&format!("point {restore_point} cannot be read")), "{refusal}");
     assert!(refusal.contains("offsets 2 to 2 of spread-0 are lost"), "{refusal}");
-    new.order("take_over=true&accept_loss=true").unwrap();
+    new.request_restore("take_over=true&accept_loss=true").unwrap();
     new.await_restore();
     let records = new.ask(|client| async move { client.whole_topic(1, "spread").await });
     assert_eq!(Vec::from_iter(records.into_iter().map(|(offset, _)| offset)), [0, 1, 3, 4]);
@@ -163,9 +163,9 @@ fn an_undelete_offers_the_inconsistent_restore_point_that_has_more() {
     site.ask(|client| async move { client.delete_topic("spread").await });
     site.stage.cluster.revive(3);
     site.await_backup().unwrap();
-    let refusal = site.order("topic=spread").unwrap_err();
+    let refusal = site.request_restore("topic=spread").unwrap_err();
     let later = refusal.rsplit_once("`--point ").unwrap().1.split_once('`').unwrap().0;
-    site.order(&format!("topic=spread&point={later}")).unwrap();
+    site.request_restore(&format!("topic=spread&point={later}")).unwrap();
     site.await_restore();
     assert_eq!(site.start_of("spread", -1), 2);
 }
@@ -212,7 +212,7 @@ fn a_restore_names_what_the_default_retention_would_delete() {
         .contains("retention"));
     old.plan.retention_ms = "604800000";
     let new = old.successor();
-    let refusal = new.order("take_over=true").unwrap_err();
+    let refusal = new.request_restore("take_over=true").unwrap_err();
     assert!(
         refusal.contains("about 1 offset of topic spread") && refusal.contains("log_retention_ms"),
         "{refusal}"
@@ -265,7 +265,7 @@ fn a_restore_names_the_topics_that_only_a_lost_claim_had() {
     let site = old.restored_whole().unwrap();
     site.await_backup().unwrap();
     site.lose_restore_point(restore_points(&site.bucket).last().unwrap().claim);
-    let refusal = site.successor().order("take_over=true").unwrap_err();
+    let refusal = site.successor().request_restore("take_over=true").unwrap_err();
     assert!(refusal.contains("topic spread is missing"), "{refusal}");
 }
 

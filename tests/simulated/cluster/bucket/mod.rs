@@ -198,8 +198,8 @@ impl Site {
         Plan { seed: self.stage.cluster.sim.random(), ..self.plan }.start(&copy)
     }
 
-    /// Orders a restore through node 1. The error is the whole response.
-    fn order(&self, parameters: &str) -> Result<(), String> {
+    /// Requests a restore through node 1. The error is the whole response.
+    fn request_restore(&self, parameters: &str) -> Result<(), String> {
         self.post(format!("/backup/restore?{parameters}")).map(drop)
     }
 
@@ -229,7 +229,7 @@ impl Site {
     /// The cluster on other machines, as of a restore point.
     fn restored(&self, restore_point: u64) -> Result<Site, String> {
         let site = self.successor();
-        site.order(&format!("point={restore_point}&take_over=true"))?;
+        site.request_restore(&format!("point={restore_point}&take_over=true"))?;
         site.await_restore();
         Ok(site)
     }

@@ -121,6 +121,6 @@ fn a_restore_is_planned_in_time_on_a_distant_store() {
         .set_faults(BucketFaults { latency: Duration::from_millis(1500), ..Default::default() });
     let now = || new.ask(|client| async move { client.shard.wall_ms() });
     let began = now();
-    new.order("take_over=true").unwrap();
+    new.request_restore("take_over=true").unwrap();
     assert!(now() - began < 50_000);
 }

@@ -58,7 +58,7 @@ fn restore_after_stops(seed: u64, order: &[&[usize]]) {
     order.iter().for_each(|nodes| cluster.stop_together(nodes));
     assert!(end.get() > 0 && committed.get() > 0, "nothing was written");
     let new = site.successor();
-    new.order("take_over=true").unwrap();
+    new.request_restore("take_over=true").unwrap();
     new.await_restore();
     let restored = new.start_of(TIERED, -1);
     assert!(restored >= end.get(), "seed {seed}, {order:?}: {restored} of {end:?} records");
@@ -117,7 +117,7 @@ fn partitions_that_lose_their_majority_with_a_stopped_node_spoil_no_later_restor
         }
         cluster.stop_together(&[3]);
         let new = site.successor();
-        new.order("take_over=true").unwrap();
+        new.request_restore("take_over=true").unwrap();
         new.await_restore();
         for (topic, end) in ends {
             let restored = new.start_of(topic, -1);
@@ -150,7 +150,7 @@ fn no_later_restore_point_has_a_part_of_a_transaction_with_such_a_partition() {
         site.wait(4);
         cluster.stop_together(&[2, 3]);
         let new = site.successor();
-        new.order("take_over=true").unwrap();
+        new.request_restore("take_over=true").unwrap();
         new.await_restore();
         let count =
             |topic| new.ask(move |client| async move { client.whole_topic(1, topic).await }).len();
@@ -181,7 +181,7 @@ fn five_nodes_that_have_served_transactions_stop_one_by_one() {
     site.wait(4);
     cluster.stop_together(&rest);
     let new = site.successor();
-    new.order("take_over=true").unwrap();
+    new.request_restore("take_over=true").unwrap();
     new.await_restore();
     assert!(end.get() > 0 && new.start_of("kept", -1) >= end.get());
 }

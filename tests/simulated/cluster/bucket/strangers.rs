@@ -37,8 +37,8 @@ fn an_old_cluster_that_goes_on_changes_nothing_after_a_take_over() {
     assert_eq!(old.bucket.objects(), before, "the second cluster writes");
     old.wait(2);
     new.wait(2);
-    assert!(new.order("").unwrap_err().contains("--take-over"));
-    new.order("take_over=true").unwrap();
+    assert!(new.request_restore("").unwrap_err().contains("--take-over"));
+    new.request_restore("take_over=true").unwrap();
     new.await_restore();
     assert_eq!(new.write_one(), 1);
     new.wait(200);
@@ -160,7 +160,7 @@ fn a_cluster_whose_uploads_crawl_is_not_taken_for_stopped() {
         }
     }
     assert_eq!(newest(&production.bucket), restore_point, "the upload is not slow");
-    assert!(staging.order("").unwrap_err().contains("--take-over"));
+    assert!(staging.request_restore("").unwrap_err().contains("--take-over"));
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn a_takeover_is_undone_without_a_loss() {
     let production = with_topics(Plan::new(1, 3, None));
     production.fill().unwrap();
     let staging = Plan::new(2, 3, None).start(&production.bucket);
-    staging.order("take_over=true").unwrap();
+    staging.request_restore("take_over=true").unwrap();
     staging.await_restore();
     staging.ask(|client| async move { client.transaction_coordinator("a").await });
     staging.write_more(3);
@@ -210,7 +210,7 @@ fn no_backup_begins_among_the_objects_of_another_one() {
     new.wait(10);
     assert_eq!(newest(&copy), 0);
     restore_points.into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
-    new.order("take_over=true").unwrap();
+    new.request_restore("take_over=true").unwrap();
     new.await_restore();
     assert_eq!(new.write_one(), 1);
 }
@@ -244,7 +244,7 @@ fn a_time_at_which_another_cluster_had_the_prefix_needs_consent() {
     production.write_one();
     production.await_backup().unwrap();
     let staging = Plan::new(2, 1, None).start(&production.bucket);
-    staging.order("take_over=true").unwrap();
+    staging.request_restore("take_over=true").unwrap();
     staging.await_restore();
     staging.await_backup().unwrap();
     let theirs = restore_points(&staging.bucket).pop().unwrap();
@@ -252,7 +252,8 @@ fn a_time_at_which_another_cluster_had_the_prefix_needs_consent() {
     let done = production.post("/backup/reclaim".to_owned()).unwrap();
     assert!(done.contains(&format!(r#""displaced_point":{}"#, theirs.number)), "{done}");
     production.await_backup().unwrap();
-    let refusal = production.order(&format!("topic=spread&as=old&at_ms={}", theirs.time_ms));
+    let refusal =
+        production.request_restore(&format!("topic=spread&as=old&at_ms={}", theirs.time_ms));
     assert!(refusal.unwrap_err().contains("is from another writer"));
-    production.order(&format!("topic=spread&as=old&point={}", theirs.number)).unwrap();
+    production.request_restore(&format!("topic=spread&as=old&point={}", theirs.number)).unwrap();
 }

@@ -204,7 +204,7 @@ fn undelete(seed: u64, mutation: Option<Mutation>) -> Result<Site, String> {
     });
     let restore_point = super::newest(&site.bucket) - 1;
     site.wait(history.as_secs() - 20);
-    site.order(&format!("point={restore_point}&topic={TIERED}&as=again"))?;
+    site.request_restore(&format!("point={restore_point}&topic={TIERED}&as=again"))?;
     site.await_restore();
     site.wait(2 * history.as_secs());
     require_intact(&site.bucket)?;

@@ -1,4 +1,4 @@
-//! The replacement of a lost disk, while an operator gives other orders about the same node.
+//! The replacement of a lost disk, while an operator sends other requests about the same node.
 
 use std::time::Duration;
 

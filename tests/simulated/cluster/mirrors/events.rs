@@ -23,7 +23,7 @@ fn linked(seed: u64) -> Pair {
             source.put(topic, "first").await;
         }
         source.transaction_coordinator("open").await;
-        target.link_order("create", "").await;
+        target.link_request("create", "").await;
         target.caught_up().await;
     });
     pair
@@ -44,7 +44,7 @@ fn a_source_that_has_lost_records_stops_the_mirror_for_good() {
         pair.run(async |source, target| {
             source.put(INPUT, "lost in the source").await;
             target.caught_up().await;
-            target.link_order("pause", "").await;
+            target.link_request("pause", "").await;
         });
         sim.crash(pair.other, CrashKind::Kill);
         sim.disk(pair.other).replace(&earlier);
@@ -53,7 +53,7 @@ fn a_source_that_has_lost_records_stops_the_mirror_for_good() {
             for _ in 0..rewritten {
                 source.put(INPUT, "rewritten").await;
             }
-            target.link_order("resume", "").await;
+            target.link_request("resume", "").await;
             // With one rewritten record, both logs end at the same offset.
             while let Ok(promotion) = target.try_promotion("&topics=input").await {
                 assert!(promotion.waiting.is_some());
@@ -66,7 +66,7 @@ fn a_source_that_has_lost_records_stops_the_mirror_for_good() {
                 source.put(INPUT, "rewritten").await;
             }
             assert_eq!(source.trim(INPUT, -1).await, 0);
-            target.link_order("resume", "").await;
+            target.link_request("resume", "").await;
             source.put("steady", "second").await;
             assert!(target.try_promotion("").await.unwrap_err().contains("only --force"));
             target.promote("&topics=steady").await;
@@ -100,12 +100,12 @@ fn a_topic_that_was_created_again_is_copied_only_after_its_mirror_is_deleted() {
 fn retention_that_overtakes_the_link_leaves_no_transaction_open() {
     linked(3).run(async |source, target| {
         open_transaction(&source).await;
-        target.link_order("pause", "").await;
+        target.link_request("pause", "").await;
         target.shard.sleep(Duration::from_secs(15)).await;
         source.put(INPUT, "deleted").await;
         let kept = source.put(INPUT, "kept").await;
         assert_eq!(source.trim(INPUT, kept).await, 0);
-        target.link_order("resume", "").await;
+        target.link_request("resume", "").await;
         target.caught_up().await;
         assert_eq!(
             (target.log_start(INPUT).await, target.committed_records(INPUT, kept).await),
@@ -146,8 +146,8 @@ fn a_forced_promotion_needs_no_source_and_the_diverged_topic_is_not_adopted() {
         old.shard.sleep(Duration::from_secs(15)).await;
         old.put(INPUT, "only here").await;
         new.until(|it| problem(it).contains("offsets 2 to 3 of partition 0")).await;
-        new.link_order("delete", "").await;
-        old.link_order("create", "&adopt=true&topics=.*").await;
+        new.link_request("delete", "").await;
+        old.link_request("create", "&adopt=true&topics=.*").await;
         let status =
             old.until(|it| it.mirrors[0].state == "refused" && it.mirrors[1].lag == Some(0)).await;
         assert!(problem(&status).contains("diverged"), "{status:?}");
@@ -170,15 +170,15 @@ fn a_compacted_mirror_that_was_behind_for_too_long_needs_consent() {
                 .0,
             0
         );
-        target.link_order("create", "").await;
+        target.link_request("create", "").await;
         target.shard.sleep(Duration::from_secs(70)).await;
         assert!(!target.link_status().await.unwrap().mirrors[0].may_lack_tombstones);
         for _ in 0..2 {
-            target.link_order("acknowledge", "").await;
+            target.link_request("acknowledge", "").await;
             target.until(|it| it.problem.is_none()).await;
-            target.link_order("pause", "").await;
+            target.link_request("pause", "").await;
             target.shard.sleep(Duration::from_secs(61)).await;
-            target.link_order("resume", "").await;
+            target.link_request("resume", "").await;
             target.caught_up().await;
             target.until(|it| problem(it).contains("delete.retention.ms")).await;
         }
@@ -227,17 +227,17 @@ fn an_adoption_trusts_neither_an_emptied_topic_nor_one_that_may_have_missed_tomb
             );
         };
         put(&old, "table").await;
-        new.link_order("create", "").await;
+        new.link_request("create", "").await;
         new.caught_up().await;
         new.promote("").await;
-        new.link_order("delete", "").await;
+        new.link_request("delete", "").await;
         for (client, topic) in [(&old, "emptied"), (&new, "emptied"), (&new, "table")] {
             put(client, topic).await;
         }
         assert_eq!(old.trim("emptied", -1).await, 0);
         old.shard.sleep(Duration::from_secs(60)).await;
         assert_eq!(old.link("create", "&adopt=true").await.0, 400, "the topics must be named");
-        old.link_order("create", "&adopt=true&topics=.*").await;
+        old.link_request("create", "&adopt=true&topics=.*").await;
         let status = old.until(|it| it.mirrors[0].state == "refused").await;
         assert!(problem(&status).contains("offset 0 cannot be compared"), "{status:?}");
         assert!(old.try_promotion("").await.unwrap_err().contains("--accept-loss"));
@@ -251,7 +251,7 @@ fn a_promotion_waits_for_a_group_whose_coordinator_is_down() {
         assert_eq!(source.create(1, "spread", 1, 1).await, 0);
         source.put("spread", "read").await;
         let survivor = source.leader("spread").await;
-        target.link_order("create", "&topics=spread").await;
+        target.link_request("create", "&topics=spread").await;
         target.caught_up().await;
         survivor
     });
@@ -298,7 +298,7 @@ fn a_controller_with_old_metadata_does_not_deny_a_link() {
     others.for_each(|node| disks[node - 1].set_state(DiskState::Hangs));
     cluster.ask(async move |client| {
         client.create(first, "new", 4, 3).await;
-        client.link_order("create", "").await;
+        client.link_request("create", "").await;
     });
     cluster.crash(first, CrashKind::Kill);
     let status = cluster.job(async |client| client.link("status", "").await);

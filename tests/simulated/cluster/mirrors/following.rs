@@ -21,7 +21,7 @@ pub(super) async fn linked(source: &ClusterClient, target: &ClusterClient, recor
     for number in 0..records {
         source.put(INPUT, &format!("old {number}")).await;
     }
-    target.link_order("create", "").await;
+    target.link_request("create", "").await;
     target.caught_up().await;
 }
 
@@ -61,11 +61,11 @@ fn a_mirror_follows_its_source_and_takes_writes_only_after_its_promotion() {
         assert_eq!(source.trim(INPUT, 1).await, 0);
         source.set(1, INPUT, "retention.ms", "-1").await;
         assert!(target
-            .link_order("create", "&exclude_topics=left.*&dry_run=true")
+            .link_request("create", "&exclude_topics=left.*&dry_run=true")
             .await
             .contains(r#""topics":["input"]"#));
         assert_eq!(target.link("status", "").await.0, 409);
-        target.link_order("create", "&exclude_topics=left.*").await;
+        target.link_request("create", "&exclude_topics=left.*").await;
         target.caught_up().await;
         assert_eq!(target.log_start(INPUT).await, 1, "the start lies inside a batch");
 
@@ -112,7 +112,7 @@ fn a_mirror_follows_its_source_and_takes_writes_only_after_its_promotion() {
 
         source.put(INPUT, "late").await;
         target.until(|it| problem(it).contains("offsets 4 to 4 of partition 0")).await;
-        target.link_order("delete", "").await;
+        target.link_request("delete", "").await;
     });
 }
 
@@ -214,12 +214,12 @@ fn a_failback_copies_only_the_new_records() {
         linked(&old, &new, 20).await;
         commit(&old, "group", 5).await;
         new.promote("").await;
-        new.link_order("delete", "").await;
+        new.link_request("delete", "").await;
         new.put(INPUT, "meanwhile").await;
         commit(&new, "group", 21).await;
-        assert!(old.link_order("create", "").await.contains("a topic of this name exists here"));
+        assert!(old.link_request("create", "").await.contains("a topic of this name exists here"));
         assert!(old
-            .link_order("create", "&adopt=true&topics=.*")
+            .link_request("create", "&adopt=true&topics=.*")
             .await
             .contains(r#""adopted":["input"]"#));
         old.promote("").await;

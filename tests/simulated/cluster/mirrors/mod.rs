@@ -96,7 +96,7 @@ impl ClusterClient {
         serde_json::from_str(&body).map_err(|_| body)
     }
 
-    async fn link_order(&self, verb: &str, parameters: &str) -> String {
+    async fn link_request(&self, verb: &str, parameters: &str) -> String {
         let (status, body) = self.link(verb, parameters).await;
         assert_eq!(status, 200, "{verb}: {body}");
         body

@@ -32,23 +32,23 @@ fn a_registry_moves_through_a_link_and_an_id_keeps_its_schema() {
         book.add(&source, 3).await.unwrap();
         let known = book.register(&source, 1, "Known").await.unwrap();
         assert_eq!(target.any_registry(("GET", "/subjects"), &Value::Null).await, (200, json!([])));
-        target.link_order("create", "").await;
+        target.link_request("create", "").await;
         target.caught_up().await;
         book.audit(&target).await.unwrap();
         assert_eq!(book.register(&target, 2, "Known").await.unwrap(), known);
         assert!(book.register(&target, 3, "New").await.is_err_and(|it| it.contains("42205")));
 
-        target.link_order("pause", "").await;
+        target.link_request("pause", "").await;
         let deleted = target.call(1, &requests::delete_topic("_schemas", 10_000, 4), 4).await;
         assert_eq!(deleted.responses[0].error_code, 0);
         assert!(book
             .register(&target, 1, "New")
             .await
             .is_err_and(|it| it.contains("may still copy")));
-        target.link_order("resume", "").await;
+        target.link_request("resume", "").await;
         target.caught_up().await;
 
-        target.link_order("pause", "").await;
+        target.link_request("pause", "").await;
         target.shard.sleep(Duration::from_secs(2)).await;
         book.give_up(&book.add(&source, 3).await.unwrap());
         target.promote("&force=true").await;
@@ -65,7 +65,7 @@ fn a_mirror_keeps_its_validation_but_is_not_subject_to_it() {
         source.create_with("enforced", 1, &[VALUES, (MODE, "count")]).await;
         source.create_with("relaxed", 1, &[VALUES]).await;
         source.create_with("guarded", 1, &[]).await;
-        target.link_order("create", "").await;
+        target.link_request("create", "").await;
         target.caught_up().await;
         target.set(1, "guarded", VALUES.0, VALUES.1).await;
         source.put("guarded", "plain").await;

@@ -187,7 +187,7 @@ fn following(seed: u64, script: Script) -> (Cluster, Rc<RefCell<Script>>) {
             }
         }
     });
-    cluster.ask(async |client| client.link_order("create", "").await);
+    cluster.ask(async |client| client.link_request("create", "").await);
     (cluster, script)
 }
 
@@ -287,7 +287,7 @@ fn a_batch_that_cannot_be_copied_stops_the_mirror_and_is_named() {
         }
         script.borrow_mut().batches[1] = record(1);
         cluster.ask(async |client| {
-            client.link_order("resume", "").await;
+            client.link_request("resume", "").await;
             client.caught_up().await;
             assert_eq!(client.committed_records(TOPIC, 0).await.len(), 2);
         });
@@ -312,7 +312,7 @@ fn no_response_ends_a_node() {
         script.borrow_mut().spoiled_one_in = 3;
         for _ in 0..4 {
             cluster.sim.run_for(Duration::from_secs(12));
-            cluster.ask(async |client| client.link_order("resume", "").await);
+            cluster.ask(async |client| client.link_request("resume", "").await);
         }
         assert!(
             script.borrow().apis.len() > 100

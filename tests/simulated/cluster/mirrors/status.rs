@@ -37,14 +37,14 @@ fn a_rehearsed_group_is_in_conflict_whether_the_trial_has_read_less_or_more() {
             commit(&source, group, 5).await;
         }
         target.until(|it| it.groups.iter().filter(|it| it.state == "conflict").count() == 3).await;
-        target.link_order("acknowledge", "").await;
+        target.link_request("acknowledge", "").await;
         target.shard.sleep(PASS).await;
         assert_eq!(problem(&target.link_status().await.unwrap()), "");
         commit(&source, "less", 4).await;
         target.until(|it| problem(it).starts_with("group less")).await;
         assert_eq!(committed(&target, "less").await.0, 2);
         target.shard.sleep(PASS).await;
-        target.link_order("pause", "").await;
+        target.link_request("pause", "").await;
     });
     cut_power(&pair);
     pair.run(async |_, target| drop(target.until(|it| problem(it).contains("rewound")).await));
@@ -88,7 +88,7 @@ fn a_deletion_copies_the_last_commit_and_names_the_last_write() {
         target.promote("").await;
         commit(&source, "g", 7).await;
         source.put(INPUT, "late").await;
-        assert!(target.link_order("delete", "").await.contains("offsets 10 to 10"));
+        assert!(target.link_request("delete", "").await.contains("offsets 10 to 10"));
         assert_eq!(committed(&target, "g").await.0, 7);
     });
 }
@@ -98,12 +98,12 @@ fn the_loss_of_a_forced_promotion_outlives_its_controller() {
     let pair = Pair::new(12);
     pair.run(async |source, target| {
         linked(&source, &target, 1).await;
-        target.link_order("create", "&bytes_per_second=1024").await;
+        target.link_request("create", "&bytes_per_second=1024").await;
         for _ in 0..3 {
             source.put(INPUT, &"x".repeat(100_000)).await;
         }
         target.until(|it| it.mirrors[0].lag > Some(0)).await;
-        target.link_order("pause", "").await;
+        target.link_request("pause", "").await;
         target.promote("&force=true").await;
     });
     cut_power(&pair);
@@ -131,7 +131,7 @@ fn a_group_can_move_only_with_all_its_topics_and_without_pending_offsets() {
         source.call(1, &commit_request("g", "__own", 0), 7).await;
         let status = target.until(|it| state_of(it, "g") == "incomplete").await;
         assert!(status.warnings.concat().contains("__own"), "{status:?}");
-        target.link_order("create", "&topics=input%7C__.*").await;
+        target.link_request("create", "&topics=input%7C__.*").await;
         assert_eq!(target.until(|it| state_of(it, "g") == "can_move").await.mirrors.len(), 2);
 
         source.transaction_coordinator("t").await;
@@ -154,18 +154,18 @@ fn a_loss_outlives_all_nodes_and_its_evidence_until_it_is_acknowledged() {
         pair.run(async move |source, target| {
             linked(&source, &target, copied).await;
             target.shard.sleep(PASS).await;
-            target.link_order("pause", "").await;
+            target.link_request("pause", "").await;
             target.shard.sleep(PASS).await;
             source.put(INPUT, "lost").await;
             assert_eq!(source.trim(INPUT, -1).await, 0);
-            target.link_order("resume", "").await;
+            target.link_request("resume", "").await;
             target.caught_up().await;
         });
         cut_power(&pair);
         pair.run(async move |source, target| {
             target.until(|it| problem(it).contains(&format!("offsets {copied} to {copied}"))).await;
             assert!(target.try_promotion("").await.unwrap_err().contains("--accept-loss"));
-            target.link_order("acknowledge", "").await;
+            target.link_request("acknowledge", "").await;
             target.promote("").await;
             source.delete(1, INPUT).await;
             assert_eq!(source.create(1, INPUT, 1, 1).await, 0);
@@ -176,7 +176,7 @@ fn a_loss_outlives_all_nodes_and_its_evidence_until_it_is_acknowledged() {
         cut_power(&pair);
         pair.run(async |_, target| {
             target.until(|it| problem(it).contains("not copied, such as the offsets 0 to 0")).await;
-            target.link_order("acknowledge", "").await;
+            target.link_request("acknowledge", "").await;
             target.until(|it| it.problem.is_none()).await;
         });
     }
@@ -207,7 +207,7 @@ fn a_long_batch_gets_its_turn_between_busy_partitions() {
     Pair::new(5).run(async |target, source| {
         assert_eq!(source.create(1, INPUT, 12, 1).await, 0);
         let leaders = source.leaders(1, INPUT).await;
-        target.link_order("create", "&bytes_per_second=20000").await;
+        target.link_request("create", "&bytes_per_second=20000").await;
         target.caught_up().await;
         for round in 0..200 {
             for (number, leader) in leaders.iter().enumerate() {
@@ -259,7 +259,7 @@ fn a_sparse_history_takes_few_segments() {
             assert_eq!(source.produce_batch(1, INPUT, 0, batch).await.0, 0);
         }
         source.set(1, INPUT, "segment.ms", "1000").await;
-        target.link_order("create", "").await;
+        target.link_request("create", "").await;
         target.shard.sleep(3 * PASS).await;
     });
     pair.cluster.stop(1);
@@ -300,7 +300,7 @@ fn acls_are_compared_or_synced_until_the_promotion() {
         assert_eq!(target.create(1, "own", 1, 1).await, 0);
         acls::create(&ours, &[write("revoked", ALLOW), deny_on("own")]).await.unwrap();
         target.until(|it| it.warnings.concat().contains("lacks 1 ACL of the source")).await;
-        assert!(target.link_order("create", "&sync_acls=true").await.contains("deletes 1 ACL"));
+        assert!(target.link_request("create", "&sync_acls=true").await.contains("deletes 1 ACL"));
         target.promote("").await;
         acls::delete(&theirs, &[write("analyst", DENY)]).await.unwrap();
         target.shard.sleep(PASS).await;

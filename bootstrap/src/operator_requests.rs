@@ -1,4 +1,4 @@
-//! What an operator orders about the formation (`POST /cluster/init`, `POST /cluster/join`), on its way to the
+//! An operator's request about the formation (`POST /cluster/init`, `POST /cluster/join`), on its way to the
 //! formation driver and in it. On shard 0.
 
 use std::collections::BTreeSet;
@@ -7,49 +7,49 @@ use std::time::Duration;
 use formation::{Body, Effects, Formation, Message, Phase};
 use replication::{LocalFuture, Network};
 use rt::local::oneshot;
-use shards::connections::orders::Order;
+use shards::connections::operator_requests::OperatorRequest;
 use shards::nodes::{raft_address, RAFT_PORT};
-use shards::orders::{Orders, Outcome};
+use shards::operator_requests::{OperatorRequestHandler, Outcome};
 
 use crate::formation_driver::{Driver, Inbox, Input};
 
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 
-impl Orders for Inbox {
+impl OperatorRequestHandler for Inbox {
     fn init(&self) -> LocalFuture<Outcome> {
-        self.order(Order::Init)
+        self.submit(OperatorRequest::Init)
     }
 
     fn join(&self, address: String) -> LocalFuture<Outcome> {
-        self.order(Order::Join(address))
+        self.submit(OperatorRequest::Join(address))
     }
 }
 
 impl Inbox {
-    fn order(&self, order: Order) -> LocalFuture<Outcome> {
+    fn submit(&self, request: OperatorRequest) -> LocalFuture<Outcome> {
         let (sender, receiver) = rt::oneshot();
-        self.send(Input::Order(order, sender));
+        self.send(Input::OperatorRequest(request, sender));
         let ends = || Err("this node is about to end: its log says why".to_owned());
         Box::pin(async move { receiver.await.unwrap_or_else(|_| ends()) })
     }
 }
 
 impl Driver {
-    pub(crate) fn obey(
+    pub(crate) fn handle_operator_request(
         &mut self,
-        order: Order,
+        request: OperatorRequest,
         machine: &mut Formation,
         sender: oneshot::Sender<Outcome>,
     ) -> Effects {
         let mut effects = Effects::default();
-        let outcome = match order {
-            Order::Init if machine.is_held() => {
+        let outcome = match request {
+            OperatorRequest::Init if machine.is_held() => {
                 effects = machine.release();
                 Ok("the founding has begun: `chronik-server cluster status` shows how far it is"
                     .to_owned())
             }
-            Order::Init => Err(why_not(machine)),
-            Order::Join(address) => {
+            OperatorRequest::Init => Err(why_not(machine)),
+            OperatorRequest::Join(address) => {
                 let address = with_port(address);
                 if let Some(cluster) = machine.cluster() {
                     let body = Body::Invite { cluster: cluster.clone() };
@@ -73,7 +73,7 @@ impl Driver {
     }
 }
 
-/// Why a node does not wait for an order.
+/// Why a node does not wait for a request.
 fn why_not(machine: &Formation) -> String {
     let status = machine.status();
     match status.phase {

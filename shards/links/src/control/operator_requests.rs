@@ -9,20 +9,20 @@ use shards::Broker;
 use super::{creation, losses, promotion, status, submit, View, PAUSE};
 use crate::copy::report::gather;
 use crate::documents::{AllLinks, LinkStatus};
-use crate::http::{Order, Refusal, Verb};
+use crate::http::{LinkRequest, Refusal, Verb};
 
 const LAST_PASS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the JSON of the response.
-pub(crate) async fn carry_out(broker: &Broker, order: &Order) -> Result<String, Refusal> {
+pub(crate) async fn carry_out(broker: &Broker, request: &LinkRequest) -> Result<String, Refusal> {
     if !shards::decides(broker) {
         return Err((503, "the controller is changing".to_owned()));
     }
     let image = broker.image();
-    if order.verb == Verb::Create {
-        return creation::order(broker, order).await.map(json);
+    if request.verb == Verb::Create {
+        return creation::create(broker, request).await.map(json);
     }
-    if order.verb == Verb::Status && order.text("name").is_none() {
+    if request.verb == Verb::Status && request.text("name").is_none() {
         let views = Vec::from_iter(image.links().by_name.keys().map(|name| View::of(broker, name)));
         let links = rt::join_all(views.iter().map(|view| describe(broker, view))).await;
         return Ok(json(AllLinks {
@@ -30,16 +30,16 @@ pub(crate) async fn carry_out(broker: &Broker, order: &Order) -> Result<String, 
             warnings: Vec::new(),
         }));
     }
-    let name = order.name()?.to_owned();
+    let name = request.name()?.to_owned();
     let Some((key, link)) = image.links().by_name.get_key_value(&*name) else {
         return Err((409, format!("there is no link {name}; `link status` lists the links")));
     };
     let view = View::of(broker, key);
     let mut warnings = Vec::new();
-    let step = match order.verb {
-        Verb::Promote => return promotion::order(broker, &view, link, order).await.map(json),
+    let step = match request.verb {
+        Verb::Promote => return promotion::promote(broker, &view, link, request).await.map(json),
         Verb::Pause | Verb::Resume => {
-            Some(LinkStep::Pause { name, is_paused: order.verb == Verb::Pause })
+            Some(LinkStep::Pause { name, is_paused: request.verb == Verb::Pause })
         }
         Verb::Delete => match image.links().of(&name).find(|mirror| mirror.stage.is_mirror()) {
             Some(mirror) => {

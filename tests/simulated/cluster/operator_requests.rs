@@ -14,7 +14,7 @@ use crate::cluster::{check, write};
 use crate::seeds::for_seeds;
 
 impl ClusterClient {
-    async fn order(&self, node: usize, path: &str) -> String {
+    async fn operator_request(&self, node: usize, path: &str) -> String {
         self.request(node, "POST", path).await
     }
 }
@@ -24,12 +24,12 @@ fn with(mut options: Options, bootstrap: Bootstrap) -> Options {
     options
 }
 
-/// Listed nodes that wait for an order.
+/// Listed nodes that wait for a request.
 fn waiting(node: usize, nodes: usize) -> Options {
     with(options(node, nodes), Bootstrap::Manual)
 }
 
-/// Whoever is asked, and whoever fails then: there is one cluster, and no node needs a second order if one of
+/// Whoever is asked, and whoever fails then: there is one cluster, and no node needs a second request if one of
 /// those that have voted goes on.
 #[test]
 fn listed_nodes_form_a_cluster_when_they_are_told_to() {
@@ -41,7 +41,7 @@ fn listed_nodes_form_a_cluster_when_they_are_told_to() {
         cluster.client(move |client| async move {
             let status = client.request(asked, "GET", "/cluster/status").await;
             assert!(status.contains("waits for `chronik-server cluster init`: 3 of 3"), "{status}");
-            let response = client.order(asked, "/cluster/init").await;
+            let response = client.operator_request(asked, "/cluster/init").await;
             assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         });
         if seed % 2 == 1 {
@@ -54,14 +54,14 @@ fn listed_nodes_form_a_cluster_when_they_are_told_to() {
             // It crashed before anybody had voted.
             let again = asked % 3 + 1;
             cluster.client(move |client| async move {
-                client.order(again, "/cluster/init").await;
+                client.operator_request(again, "/cluster/init").await;
             });
         }
         cluster.await_starts(1);
         cluster.id();
         cluster.client(|client| async move {
             client.acquainted(3).await;
-            let refused = client.order(1, "/cluster/init").await;
+            let refused = client.operator_request(1, "/cluster/init").await;
             assert!(refused.contains("belongs to a cluster already"), "{refused}");
         });
     });
@@ -79,14 +79,14 @@ fn nodes_join_when_they_are_told_to() {
     cluster.sim.run_for(Duration::from_secs(5));
     assert!(!cluster.serves());
     cluster.client(|client| async move {
-        let response = client.order(1, "/cluster/init").await;
+        let response = client.operator_request(1, "/cluster/init").await;
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     });
     cluster.await_start_of(1, 1);
     cluster.client(|client| async move {
-        let response = client.order(2, "/cluster/join?address=broker1").await;
+        let response = client.operator_request(2, "/cluster/join?address=broker1").await;
         assert!(response.contains("this node joins the cluster of broker1:9093"), "{response}");
-        let response = client.order(1, "/cluster/join?address=broker3:9093").await;
+        let response = client.operator_request(1, "/cluster/join?address=broker3:9093").await;
         assert!(response.contains("node 3 joins this cluster"), "{response}");
     });
     cluster.await_starts(1);
@@ -101,7 +101,7 @@ fn nodes_join_when_they_are_told_to() {
         assert_eq!(client.create(3, "spread", 3, 3).await, 0);
         write(&client, 3, 0..3).await;
         check(&client, 3).await;
-        let known = client.order(2, "/cluster/join?address=broker3").await;
+        let known = client.operator_request(2, "/cluster/join?address=broker3").await;
         assert!(known.contains("node 3 belongs to this cluster already"), "{known}");
     });
 }

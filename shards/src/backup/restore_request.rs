@@ -25,6 +25,9 @@ use crate::config::{BrokerView, TopicConfig};
 use crate::shard::controller::decided::serve_decided;
 use crate::shard::Broker;
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::backup::order";
+
 /// The old cluster may have shown more leader epochs, and given out more producer ids, than its metadata in the bucket say.
 const SKIPPED_EPOCHS: u64 = 1 << 16;
 const SKIPPED_PRODUCER_IDS: i64 = 1 << 40;
@@ -170,7 +173,7 @@ pub(crate) async fn carry_out(
     let plan = Plan { forecast, ..plan(broker, &source, restore.clone(), false) };
     if !wish.is_dry_run {
         submit(broker, RestoreStep::Begin { restore, epochs_max, next_producer_id }).await?;
-        tracing::info!(
+        tracing::info!(target: LOG_TARGET,
             "the restore of point {} of {} begins",
             plan.point.number,
             time::format(plan.point.time_ms)

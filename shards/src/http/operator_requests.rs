@@ -9,18 +9,18 @@ use std::rc::Rc;
 use net::{HttpRequest, HttpResponse};
 
 use super::parameters;
-use crate::shard::nodes::orders::{Orders, Outcome};
+use crate::shard::nodes::operator_requests::{OperatorRequestHandler, Outcome};
 
-/// An order and its parameters.
+/// A request and its parameters.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum OperatorRequest {
     Init,
     Join(String),
 }
 
-impl Order {
-    /// `None` if the path is not one of an order.
-    pub(crate) fn parse(request: &HttpRequest) -> Option<Result<Order, HttpResponse>> {
+impl OperatorRequest {
+    /// `None` if the path is neither of the two.
+    pub(crate) fn parse(request: &HttpRequest) -> Option<Result<OperatorRequest, HttpResponse>> {
         let is_join = match request.path.as_str() {
             "/cluster/init" => false,
             "/cluster/join" => true,
@@ -30,23 +30,25 @@ impl Order {
             return Some(Err(HttpResponse::text(405, "this is a change: use POST\n")));
         }
         let parameters = parameters::of(request);
-        let order = parameters.and_then(|found| match (is_join, found.as_slice()) {
-            (false, []) => Ok(Order::Init),
+        let operator_request = parameters.and_then(|found| match (is_join, found.as_slice()) {
+            (false, []) => Ok(OperatorRequest::Init),
             (false, _) => Err("this request has no parameters".to_owned()),
-            (true, [(name, address)]) if name == "address" => Ok(Order::Join(address.clone())),
+            (true, [(name, address)]) if name == "address" => {
+                Ok(OperatorRequest::Join(address.clone()))
+            }
             (true, _) => {
                 Err("the only parameter is address, the HOST:PORT of the other node's Raft port \
                               (9093 unless it is configured)"
                     .to_owned())
             }
         });
-        Some(order.map_err(|mistake| HttpResponse::text(400, format!("{mistake}\n"))))
+        Some(operator_request.map_err(|mistake| HttpResponse::text(400, format!("{mistake}\n"))))
     }
 
-    pub(crate) async fn carry_out(self, orders: Rc<dyn Orders>) -> Outcome {
+    pub(crate) async fn carry_out(self, handler: Rc<dyn OperatorRequestHandler>) -> Outcome {
         match self {
-            Order::Init => orders.init().await,
-            Order::Join(address) => orders.join(address).await,
+            OperatorRequest::Init => handler.init().await,
+            OperatorRequest::Join(address) => handler.join(address).await,
         }
     }
 }

@@ -1,13 +1,13 @@
-//! What an operator can order a node to do about its cluster. Cluster formation is no concern of this crate: it
-//! implements [`Orders`].
+//! What an operator can ask a node to do about its cluster. Cluster formation is no concern of this crate: it
+//! implements [`OperatorRequestHandler`].
 
 use net::LocalFuture;
 
-/// What an order led to, or why it cannot be carried out and what to change.
+/// What a request led to, or why it cannot be carried out and what to change.
 pub type Outcome = Result<String, String>;
 
-/// Takes an operator's orders. On shard 0.
-pub trait Orders {
+/// Takes an operator's requests. On shard 0.
+pub trait OperatorRequestHandler {
     /// Form a cluster with the nodes that this one knows.
     fn init(&self) -> LocalFuture<Outcome>;
 
