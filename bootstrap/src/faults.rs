@@ -48,7 +48,7 @@ impl Faults {
             AskError::Connect(error @ ConnectError::Tls { .. }) => (Some(error.to_string()), true),
             AskError::Timeout(_)
             | AskError::Connect(
-                ConnectError::Stranger { .. }
+                ConnectError::InvalidHandshake { .. }
                 | ConnectError::Cut { .. }
                 | ConnectError::Timeout { .. },
             ) => (None, true),

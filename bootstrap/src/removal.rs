@@ -1,7 +1,7 @@
 //! How a member finds out that the cluster has removed it, while it was away or isolated. On shard 0.
 //!
 //! Its replica of `__meta` is no voter any more, so nobody tells it anything: it would wait for ever, or serve
-//! old metadata. The others refuse its other connections, but respond to requests of strangers.
+//! old metadata. The others refuse its other connections, but respond to requests of non-members.
 
 use std::time::Duration;
 

@@ -434,7 +434,7 @@ impl FrameReader {
         }
     }
 
-    /// Takes a buffer for the longest frame of a stranger. Reserving could double the present one,
+    /// Takes a buffer for the longest frame of an unauthenticated client. Reserving could double the present one,
     /// and after a shorter read TLS would keep its own copy of the frame.
     fn grow_for_login(&mut self) {
         let mut buffer = BytesMut::with_capacity(LENGTH_BYTES + self.login_max_bytes as usize);

@@ -380,7 +380,7 @@ pub(crate) fn nonce(shard: &rt::Shard) -> String {
     format!("{:032x}", u128::from_le_bytes(shard.entropy()))
 }
 
-/// As much of a stranger's text as is logged.
+/// As much of an unauthenticated client's text as is logged.
 fn shortened(text: &str) -> String {
     text.chars().take(LOGGED_MAX_CHARS).collect()
 }

@@ -42,7 +42,7 @@ pub fn offset_at(wire: &mut Wire, topic: &str, timestamp: i64) -> (i16, i64) {
 fn decompression_bombs_cost_little_and_disturb_nobody() {
     // With files of the log that take batches of that size.
     let mut scene = Scene::with(&["--wal-budget-bytes", "512MiB"]);
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     let limit = ("max.message.bytes", MESSAGE_MAX);
     for (topic, config) in [
         ("plain", ("compression.type", "uncompressed")),
@@ -81,7 +81,7 @@ fn decompression_bombs_cost_little_and_disturb_nobody() {
 #[test]
 fn a_batch_that_decompresses_far_but_fits_is_taken() {
     let scene = Scene::new();
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     crate::hostile::create(&mut wire, "gzip", &[("compression.type", "gzip")]);
     let value = vec![b'x'; 16 << 20];
     for (offset, codec) in [Codec::Lz4, Codec::Zstd, Codec::Snappy].into_iter().enumerate() {
@@ -97,7 +97,7 @@ fn a_batch_that_decompresses_far_but_fits_is_taken() {
 #[test]
 fn a_large_zstd_batch_is_taken_and_stored_anew() {
     let scene = Scene::with(&["--wal-budget-bytes", "1GiB"]);
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     let configs = [("compression.type", "gzip"), ("max.message.bytes", "12000000")];
     crate::hostile::create(&mut wire, "gzip", &configs);
     let mut state = 1u32;

@@ -28,7 +28,7 @@ fn truncated() -> Vec<u8> {
 #[test]
 fn a_batch_that_is_validated_on_a_thread_is_not_overtaken() {
     let scene = Scene::new();
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     create(&mut wire, "t", &[("retention.ms", "-1")]);
     let sizes = [40 << 20, 10, 1 << 20, 10, 200 << 10, 200 << 10, 200 << 10, 10];
     for (nth, value_bytes) in (0..).zip(sizes) {
@@ -48,7 +48,7 @@ fn a_batch_that_is_validated_on_a_thread_is_not_overtaken() {
 #[test]
 fn validation_can_be_skipped_for_plausible_headers() {
     let scene = Scene::with(&["--validate-compressed-batches", "false"]);
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     create(&mut wire, "t", &[("retention.ms", "-1")]);
     assert_eq!(produce(&mut wire, "t", truncated()), (0, 0));
     let mut implausible = as_old_sarama(TIME_MS, 10);

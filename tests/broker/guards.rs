@@ -61,7 +61,7 @@ fn create_user(broker: &Broker) -> i16 {
 }
 
 #[test]
-fn a_restricted_cluster_with_an_open_raft_port_trusts_no_stranger() {
+fn a_restricted_cluster_with_an_open_raft_port_trusts_no_unlisted_node() {
     let (first_port, second_port) = (reserve_pair(), reserve_pair());
     let initial_member =
         |more: &[&str]| member("1", first_port, &[&["--bootstrap"], &RESTRICTED, more]);

@@ -38,7 +38,7 @@ impl Scene {
         Scene { broker, neighbour, produced: 0 }
     }
 
-    pub fn stranger(&self) -> Wire {
+    pub fn connect(&self) -> Wire {
         Wire::connect(self.broker.port())
     }
 
@@ -158,7 +158,7 @@ pub fn produce(wire: &mut Wire, topic: &str, records: Vec<u8>) -> (i16, i64) {
 fn frames_of_impossible_length_close_the_connection() {
     let scene = Scene::new();
     for length in [0i32, -1, i32::MIN, 104_857_601, i32::MAX] {
-        let mut wire = scene.stranger();
+        let mut wire = scene.connect();
         wire.send_raw(&length.to_be_bytes());
         wire.assert_closed(&format!("length {length}"));
     }
@@ -185,7 +185,7 @@ fn requests_that_do_not_parse_close_the_connection() {
         ("count beyond the frame", &plain),
         ("noise", b"\x00\x03\x00\x09garbage".as_slice()),
     ] {
-        let mut wire = scene.stranger();
+        let mut wire = scene.connect();
         wire.send_frame(body);
         wire.assert_closed(what);
     }
@@ -195,7 +195,7 @@ fn requests_that_do_not_parse_close_the_connection() {
 fn unknown_apis_and_versions_close_but_for_api_versions() {
     let scene = Scene::new();
     for (key, version) in [(999i16, 0i16), (-1, 0), (71, 0), (3, 99), (0, 2), (0, 14), (1, 3)] {
-        let mut wire = scene.stranger();
+        let mut wire = scene.connect();
         let mut body = Vec::new();
         body.extend_from_slice(&key.to_be_bytes());
         body.extend_from_slice(&version.to_be_bytes());
@@ -204,7 +204,7 @@ fn unknown_apis_and_versions_close_but_for_api_versions() {
         wire.send_frame(&body);
         wire.assert_closed(&format!("key {key} version {version}"));
     }
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     wire.send_frame(&[0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff]);
     let mut reply = wire.receive().expect("an answer in version 0");
     assert_eq!(reply.split_to(4), 7i32.to_be_bytes()[..]);
@@ -226,7 +226,7 @@ fn half_a_frame_and_a_disconnect_leave_nothing_behind() {
     let request = produce_request(TOPIC, Some(batch(&[b"never whole"])), -1);
     let body = encode(ApiKey::Produce, 9, 1, &request);
     for cut in [0, 1, body.len() / 2, body.len() - 1] {
-        let mut wire = scene.stranger();
+        let mut wire = scene.connect();
         wire.send_raw(&(body.len() as i32).to_be_bytes());
         wire.send_raw(&body[..cut]);
     }
@@ -235,7 +235,7 @@ fn half_a_frame_and_a_disconnect_leave_nothing_behind() {
 #[test]
 fn a_batch_that_lies_is_refused_alone() {
     let mut scene = Scene::new();
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     let patched = |change: &dyn Fn(&mut Vec<u8>), signed: bool| {
         let mut bytes = batch(&[b"one", b"two"]);
         change(&mut bytes);
@@ -283,7 +283,7 @@ fn a_batch_that_lies_is_refused_alone() {
 #[test]
 fn a_batch_over_the_limit_is_refused_and_one_at_the_limit_is_not() {
     let scene = Scene::new();
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     create(&mut wire, "small", &[("max.message.bytes", "1000")]);
     let overhead = batch(&[&[0; 500]]).len() - 500;
     let of = |bytes: usize| batch(&[&vec![b'x'; bytes - overhead]]);
@@ -295,7 +295,7 @@ fn a_batch_over_the_limit_is_refused_and_one_at_the_limit_is_not() {
 #[test]
 fn acks_and_places_that_do_not_exist_are_named() {
     let scene = Scene::new();
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     let ask =
         |wire: &mut Wire, request: &ProduceRequest| requests::produced(&wire.request(9, request)).0;
     let fine = || Some(batch(&[b"x"]));
@@ -319,7 +319,7 @@ fn topics_with_bad_names_are_refused() {
     let long = "x".repeat(250);
     for bad in ["", ".", "..", "a b", "ä", "a/b", "../../etc/passwd", &long] {
         let request = requests::create_topics([requests::new_topic(bad, 1, 1, &[])], TIMEOUT_MS);
-        let mut wire = scene.stranger();
+        let mut wire = scene.connect();
         let response = wire.request(7, &request);
         assert_eq!(response.topics[0].error_code, 17, "{bad:?}");
         // Asked for by Metadata, with auto-creation.
@@ -332,7 +332,7 @@ fn topics_with_bad_names_are_refused() {
 #[test]
 fn a_tls_hello_closes_and_the_log_says_what_it_was() {
     let scene = Scene::new();
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     let mut hello = vec![0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03];
     hello.resize(517, 0x5a);
     wire.send_raw(&hello);

@@ -83,7 +83,7 @@ fn many_clients_in_little_memory_are_slowed_down() {
     let mut scene = Scene::with(&ARGUMENTS);
     let port = scene.broker.port();
     for nth in 0..TOPICS {
-        create(&mut scene.stranger(), &topic(nth), &[]);
+        create(&mut scene.connect(), &topic(nth), &[]);
     }
     let before = Memory::of(scene.broker.process());
     let (stop, read) = (AtomicBool::new(false), AtomicUsize::new(0));

@@ -67,7 +67,7 @@ fn mutate(request: &[u8], random: &mut Rng) -> Vec<u8> {
 #[test]
 fn every_api_and_version_survives_frames_that_lie() {
     let mut scene = Scene::new();
-    create(&mut scene.stranger(), "other", &[]);
+    create(&mut scene.connect(), "other", &[]);
     let records = batch(&[b"one", b"two"]);
     let blobs: [&[u8]; 4] = [&records, b"", &records[..40], b"not a batch"];
     let seed = std::env::var("CHRONIK_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
@@ -89,7 +89,7 @@ fn every_api_and_version_survives_frames_that_lie() {
                     length = length.wrapping_add(random.usize(..64)) - random.usize(..8);
                 }
                 frame.splice(0..0, (length as i32).to_be_bytes());
-                let mut wire = scene.stranger();
+                let mut wire = scene.connect();
                 wire.send_raw(&frame);
                 open.push_back(wire);
                 if open.len() > OPEN_MAX {
@@ -146,7 +146,7 @@ fn claims_of_two_billion_elements_cost_nothing() {
 const CLAIM_BYTES: u64 = 1 << 20;
 
 fn refused(scene: &Scene, what: &str, frame: &[u8]) {
-    let mut wire = scene.stranger();
+    let mut wire = scene.connect();
     wire.send_frame(frame);
     wire.assert_closed(what);
 }

@@ -180,7 +180,7 @@ impl HttpPort<'_> {
         format!("{scheme}: {}", parts.join("; "))
     }
 
-    /// What a stranger on another machine may do here besides reading metrics and status.
+    /// What an unauthenticated client on another machine may do here besides reading metrics and status.
     fn open_to_network(&self) -> Option<String> {
         let (config, mut rights) = (self.config, self.anonymous_rights());
         let is_lenient = !config.is_anonymous_unlimited() && config.security.allows_without_acl;

@@ -154,7 +154,7 @@ impl Security {
         !self.http.plaintext && self.listeners.iter().any(encrypts)
     }
 
-    /// Whether the admin port shows strangers nothing but the probes.
+    /// Whether the admin port shows unauthenticated clients nothing but the probes.
     pub(crate) fn http_needs_user(&self) -> bool {
         self.profile.http_needs_user || self.authenticates() && !self.http.anonymous_reads
     }

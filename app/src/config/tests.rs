@@ -79,7 +79,7 @@ fn a_missing_file_and_a_broken_file_are_mistakes() {
 }
 
 #[test]
-fn strangers_in_the_environment_are_warned_about_and_service_links_ignored() {
+fn unknown_variables_in_the_environment_are_warned_about_and_service_links_ignored() {
     let environment = [("CHRONIK_NODEID", "3"), ("CHRONIK_SERVICE_HOST", "10.0.0.1")];
     let resolved = resolve(&sources(&[], &environment)).unwrap();
     assert_eq!(resolved.warnings.len(), 1);

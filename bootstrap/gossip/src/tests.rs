@@ -1,4 +1,4 @@
-//! What strangers can send.
+//! What unauthenticated senders can send.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -126,8 +126,8 @@ fn nobody_can_name_more_nodes_than_are_accepted() {
     assert_eq!(node.receive(&asked, address(2), now).unwrap().send.len(), 1, "the answer");
     let lost = datagram(&mut known, [2, 1], Message::Gossip, &invented[..1], State::Down);
     assert_eq!(node.receive(&lost, address(2), now).unwrap().lost, invented[..1]);
-    let stranger = datagram(&mut envelope(3), [3, 1], Message::Announce, &[], State::Alive);
-    assert!(node.receive(&stranger, address(3), now).is_err());
+    let unauthenticated = datagram(&mut envelope(3), [3, 1], Message::Announce, &[], State::Alive);
+    assert!(node.receive(&unauthenticated, address(3), now).is_err());
     // Whose frame names somebody else counts for nobody.
     let forged = datagram(&mut envelope(2), [3, 1], Message::Announce, &[], State::Alive);
     assert!(node.receive(&forged, address(3), now).is_err());

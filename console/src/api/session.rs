@@ -1,6 +1,6 @@
 //! `/session`: who the caller is, signing in, and signing out.
 //!
-//! Everybody may ask these, so they tell strangers no more than `/health` and `/metrics` do.
+//! Everybody may ask these, so they tell unauthenticated clients no more than `/health` and `/metrics` do.
 
 use hyper::header::SET_COOKIE;
 use security::Secret;

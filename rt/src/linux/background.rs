@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_micros(50);
 /// A busy shard gives more turns this long after the last ones have run.
 const BUSY_EVERY: Duration = Duration::from_millis(1);
 /// It gives one for this many futures that wait, up to a limit. With a single turn, thousands of
-/// strangers that send single bytes would make every login time out.
+/// unauthenticated clients that send single bytes would make every login time out.
 const WAITING_PER_TURN: usize = 16;
 const BUSY_TURNS_MAX: usize = 16;
 

@@ -16,7 +16,7 @@ use super::feed::Feed;
 use super::watch::{PortTls, Watch};
 use super::{principal, Acceptor, Trust};
 
-/// The smallest buffer for a read from the socket, and the only one for strangers.
+/// The smallest buffer for a read from the socket, and the only one for unauthenticated peers.
 const READ_MIN_BYTES: usize = 2 << 10;
 /// So much is encrypted at a time. It stays in memory for as long as the peer does not read.
 const SEALED_MAX_BYTES: usize = 64 << 10;
@@ -26,7 +26,7 @@ const CHUNK_MAX_BYTES: usize = 256 << 10;
 const HANDSHAKE_MAX_BYTES: usize = 10 << 10;
 /// What it may send from then until [`Transport::lift_limit`]. With more, the input buffer of
 /// rustls would grow from 16 to 32 KiB.
-const STRANGER_MAX_BYTES: usize = 12 << 10;
+const UNAUTHENTICATED_MAX_BYTES: usize = 12 << 10;
 
 /// A connection. Clones are the same connection.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ struct Tls {
     feed: RefCell<Feed>,
     /// Encrypted bytes that the socket has not taken yet.
     unsent: RefCell<Vec<Bytes>>,
-    /// What a stranger may still send.
+    /// What an unauthenticated peer may still send.
     allowed_bytes: Cell<Option<usize>>,
     watch: OnceCell<Watch>,
 }
@@ -196,7 +196,8 @@ impl Tls {
             self.flush(&socket).await?;
             if !self.session.borrow().is_handshaking() {
                 // The last read may contain the beginning of what follows the handshake.
-                self.allowed_bytes.update(|it| it.map(|_| STRANGER_MAX_BYTES - last_read_bytes));
+                self.allowed_bytes
+                    .update(|it| it.map(|_| UNAUTHENTICATED_MAX_BYTES - last_read_bytes));
                 return Ok(Transport { socket, tls: Some(self) });
             }
             self.receive(&socket, 0).await?;

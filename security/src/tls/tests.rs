@@ -129,7 +129,7 @@ fn a_key_update_a_move_and_the_close_can_follow_messages_of_any_length() {
 }
 
 #[test]
-fn a_stranger_can_send_only_a_few_kilobytes() {
+fn an_unauthenticated_client_can_send_only_a_few_kilobytes() {
     rt::sim::run(1, |shard| async move {
         let (server, client) = pair(&shard).await;
         client.write_all(&mut vec![vec![0; 1 << 10].into()]).await.unwrap();

@@ -98,7 +98,7 @@ impl PartitionIdentity {
     }
 }
 
-/// Replica and generation; `None` for a stranger.
+/// Replica and generation; `None` for any other name.
 pub(crate) fn parse_replica_directory(name: &str) -> Option<(ReplicaId, u32)> {
     let (replica, generation) = name.split_once('-')?;
     let (replica, generation): (u64, u32) = (replica.parse().ok()?, generation.parse().ok()?);

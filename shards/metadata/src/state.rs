@@ -365,8 +365,8 @@ impl State {
             if nodes.is_empty() || distinct.len() != nodes.len() || nodes.len() > REPLICAS_MAX {
                 return Err(MetaError::BadAssignment { name: name.to_owned() });
             }
-            if let Some(stranger) = nodes.iter().find(|n| self.image.broker(**n).is_none()) {
-                return Err(MetaError::UnknownBroker(*stranger));
+            if let Some(unknown) = nodes.iter().find(|n| self.image.broker(**n).is_none()) {
+                return Err(MetaError::UnknownBroker(*unknown));
             }
         }
         Ok(())

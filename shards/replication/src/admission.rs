@@ -141,8 +141,8 @@ mod tests {
                 assert_eq!(check_hello(&request, own, None, false, 1), Ok(VERSION_MAX));
             }
         }
-        let stranger = hello(Purpose::Formation, identity(3, 3, Some(8)));
-        assert_eq!(check_hello(&stranger, &member, None, false, 1), Err(Refusal::Cluster));
+        let foreign = hello(Purpose::Formation, identity(3, 3, Some(8)));
+        assert_eq!(check_hello(&foreign, &member, None, false, 1), Err(Refusal::Cluster));
         let wiped = Peer { node: NodeId(3), uuid: Some(NodeUuid([9; 16])), address: String::new() };
         let request = hello(Purpose::Formation, identity(3, 3, None));
         assert_eq!(check_hello(&request, &member, Some(&wiped), true, 1), Err(Refusal::Uuid));

@@ -16,7 +16,7 @@ use crate::hello::{Hello, HelloError, Message, Purpose, Response, VERSION_MAX};
 use crate::ids::{Identity, NodeUuid};
 use crate::network::{Inner, Network};
 use crate::peers::PeerView;
-use crate::refusal::{too_old, Refusal, Stranger};
+use crate::refusal::{too_old, InvalidHandshake, Refusal};
 use crate::wire::{read_handshake, HandshakeError, Wire, TLS_IS_REQUIRED};
 
 /// Why a connection to a node could not be opened.
@@ -33,8 +33,8 @@ pub enum ConnectError {
     /// By the other node, or by this one if another node than the one that is meant has responded.
     #[error("{reason}")]
     Refused { refusal: Refusal, peer: Box<Identity>, reason: String },
-    #[error("{address} is not the Raft port of a Chronik node: {stranger}")]
-    Stranger { address: SocketAddr, stranger: Stranger },
+    #[error("{address} is not the Raft port of a Chronik node: {cause}")]
+    InvalidHandshake { address: SocketAddr, cause: InvalidHandshake },
     #[error("the connection to {address} was closed during the handshake: {error}")]
     Cut { address: SocketAddr, error: io::Error },
     #[error("the TLS handshake with {address} failed: {}", security::tls::explain(.error))]
@@ -51,7 +51,7 @@ impl ConnectError {
     pub(crate) fn is_passing(&self) -> bool {
         match self {
             ConnectError::Refused { refusal, .. } => refusal.is_passing(),
-            ConnectError::Address(_) | ConnectError::Stranger { .. } => false,
+            ConnectError::Address(_) | ConnectError::InvalidHandshake { .. } => false,
             _ => true,
         }
     }
@@ -187,7 +187,7 @@ impl Inner {
         };
         let timeout = deadline.saturating_since(self.shard.now());
         let cut = |error| ConnectError::Cut { address, error };
-        let stranger = |stranger| ConnectError::Stranger { address, stranger };
+        let invalid_handshake = |cause| ConnectError::InvalidHandshake { address, cause };
         match self.shard.timeout(timeout, exchange).await {
             Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, timeout }),
             Ok(Err(_)) if buffer == TLS_IS_REQUIRED => {
@@ -199,13 +199,15 @@ impl Inner {
             }
             Ok(Err(HandshakeError::Io(error))) => return Err(cut(error)),
             Ok(Err(HandshakeError::Closed)) if buffer.is_empty() => {
-                return Err(stranger(Stranger::Silent));
+                return Err(invalid_handshake(InvalidHandshake::Silent));
             }
-            Ok(Err(HandshakeError::Closed)) => return Err(stranger(Stranger::of(&buffer))),
-            Ok(Err(HandshakeError::Hello(error))) => return Err(stranger(error.into())),
+            Ok(Err(HandshakeError::Closed)) => {
+                return Err(invalid_handshake(InvalidHandshake::of(&buffer)))
+            }
+            Ok(Err(HandshakeError::Hello(error))) => return Err(invalid_handshake(error.into())),
             Ok(Ok(())) => {}
         }
-        Response::decode(&buffer).map_err(|error| stranger(error.into()))
+        Response::decode(&buffer).map_err(|error| invalid_handshake(error.into()))
     }
 
     /// Checks that the node that responds accepts the connection and is the one that is meant.
@@ -282,11 +284,11 @@ impl Backoff {
     }
 }
 
-impl From<HelloError> for Stranger {
-    fn from(error: HelloError) -> Stranger {
+impl From<HelloError> for InvalidHandshake {
+    fn from(error: HelloError) -> InvalidHandshake {
         match error {
-            HelloError::Stranger(stranger) => stranger,
-            HelloError::Malformed => Stranger::Corrupt,
+            HelloError::InvalidHandshake(cause) => cause,
+            HelloError::Malformed => InvalidHandshake::Corrupt,
         }
     }
 }

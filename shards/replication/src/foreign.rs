@@ -13,7 +13,7 @@ use rt::{Shard, Stream};
 
 use crate::dial::{split, ConnectError, Destination};
 use crate::network::Network;
-use crate::refusal::Stranger;
+use crate::refusal::InvalidHandshake;
 
 /// For a connection, and for the handshake of nodes.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -114,7 +114,7 @@ async fn exchange(
 fn sign(response: &[u8]) -> Sign {
     Sign::Of(match response {
         [] => return Sign::Nothing,
-        _ if response == Stranger::Http.explanation() => return Sign::RaftPort,
+        _ if response == InvalidHandshake::Http.explanation() => return Sign::RaftPort,
         [_, _, _, _, b'P', b'I', b'N', b'G', ..] => Foreign::Kafka,
         [0x15 | 0x16, 0x03, ..] => Foreign::Tls,
         _ if response.starts_with(b"SSH-") => Foreign::Ssh,
@@ -158,6 +158,6 @@ mod tests {
             assert_eq!(sign(response), Sign::Of(foreign));
         }
         assert_eq!(sign(b""), Sign::Nothing);
-        assert_eq!(sign(Stranger::Http.explanation()), Sign::RaftPort);
+        assert_eq!(sign(InvalidHandshake::Http.explanation()), Sign::RaftPort);
     }
 }

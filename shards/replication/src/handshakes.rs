@@ -19,7 +19,7 @@ use rt::{AcceptedStream, Listener, Rate, RateLimiter, ShardId, Task};
 use crate::hello::{Hello, Message, Purpose, Response, VERSION_MIN};
 use crate::network::Inner;
 use crate::peers::heartbeat_shard;
-use crate::refusal::{too_old, Refusal, Stranger};
+use crate::refusal::{too_old, InvalidHandshake, Refusal};
 use crate::shard_messages::ShardMessage;
 use crate::wire::{read_handshake, HandshakeError, Wire};
 
@@ -88,7 +88,7 @@ impl Inner {
         };
         if let Some((_, (address, task))) = oldest {
             drop(task);
-            self.report_stranger(address, Stranger::TooManyHandshakes);
+            self.report_invalid_handshake(address, InvalidHandshake::TooManyHandshakes);
         }
         let address = accepted.peer_addr();
         let handshake = Rc::clone(&self).read_hello(id, accepted);
@@ -104,12 +104,12 @@ impl Inner {
         let reading = read_handshake(&wire, Message::Hello, &mut buffer);
         let read = self.shard.timeout(self.config.limits.handshake, reading).await;
         let hello = match read {
-            Ok(Ok(())) => Hello::decode(&buffer).map_err(Stranger::from),
+            Ok(Ok(())) => Hello::decode(&buffer).map_err(InvalidHandshake::from),
             Ok(Err(HandshakeError::Hello(error))) => Err(error.into()),
-            Ok(Err(_)) if buffer.is_empty() => Err(Stranger::Silent),
-            Ok(Err(_)) => Err(Stranger::Cut),
-            Err(rt::Elapsed) => Err(match Stranger::of(&buffer) {
-                Stranger::Unknown => Stranger::Slow,
+            Ok(Err(_)) if buffer.is_empty() => Err(InvalidHandshake::Silent),
+            Ok(Err(_)) => Err(InvalidHandshake::Cut),
+            Err(rt::Elapsed) => Err(match InvalidHandshake::of(&buffer) {
+                InvalidHandshake::Unknown => InvalidHandshake::Slow,
                 known => known,
             }),
         };
@@ -118,9 +118,9 @@ impl Inner {
                 Ok(()) => self.hand_over(wire, hello),
                 Err(error) => self.report_certificate(wire.peer_addr(), &error),
             },
-            Err(stranger) => {
-                self.report_stranger(wire.peer_addr(), stranger);
-                self.explain_refusal(&wire, stranger).await;
+            Err(cause) => {
+                self.report_invalid_handshake(wire.peer_addr(), cause);
+                self.explain_refusal(&wire, cause).await;
             }
         }
         self.handshakes.leave(id);
@@ -135,14 +135,14 @@ impl Inner {
             Ok(Err(error)) if error.kind() == std::io::ErrorKind::Other => {
                 self.report_certificate(peer, &error)
             }
-            Ok(Err(_)) => self.report_stranger(peer, Stranger::Silent),
-            Err(rt::Elapsed) => self.report_stranger(peer, Stranger::Slow),
+            Ok(Err(_)) => self.report_invalid_handshake(peer, InvalidHandshake::Silent),
+            Err(rt::Elapsed) => self.report_invalid_handshake(peer, InvalidHandshake::Slow),
         }
         None
     }
 
     fn report_certificate(&self, peer: SocketAddr, error: &std::io::Error) {
-        self.stats.stranger(Stranger::Unknown);
+        self.stats.count_invalid_handshake(InvalidHandshake::Unknown);
         let reason = security::tls::explain(error);
         self.warn_rarely("certificate", || {
             format!("refused a connection from {peer} to the Raft port: {reason}")
@@ -210,20 +210,20 @@ impl Inner {
         self.shard.spawn(responding).detach();
     }
 
-    fn report_stranger(&self, peer: SocketAddr, stranger: Stranger) {
-        self.stats.stranger(stranger);
+    fn report_invalid_handshake(&self, peer: SocketAddr, cause: InvalidHandshake) {
+        self.stats.count_invalid_handshake(cause);
         // Port checks, for example of a load balancer, are not worth a warning.
-        if stranger != Stranger::Silent {
-            let name = stranger.name();
+        if cause != InvalidHandshake::Silent {
+            let name = cause.name();
             self.warn_rarely(name, || {
-                format!("refused a connection from {peer} to the Raft port: {stranger}")
+                format!("refused a connection from {peer} to the Raft port: {cause}")
             });
         }
     }
 
     /// Sends the reason if the protocol of the other side has a message for it.
-    async fn explain_refusal(&self, wire: &Wire, stranger: Stranger) {
-        let explanation = stranger.explanation();
+    async fn explain_refusal(&self, wire: &Wire, cause: InvalidHandshake) {
+        let explanation = cause.explanation();
         if explanation.is_empty() {
             return;
         }

@@ -9,7 +9,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use wal::NodeId;
 
 use crate::ids::{ClusterId, Identity, NodeUuid};
-use crate::refusal::{Refusal, Stranger};
+use crate::refusal::{InvalidHandshake, Refusal};
 
 /// The protocol versions that this build supports. Version n is that of format level n - 1, and a
 /// release offers all up to that of its highest level. A node demands the version of its cluster's
@@ -111,7 +111,7 @@ pub struct Response {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HelloError {
     #[error("{0}")]
-    Stranger(Stranger),
+    InvalidHandshake(InvalidHandshake),
     #[error("its handshake is damaged or malformed")]
     Malformed,
 }
@@ -138,7 +138,7 @@ impl Message {
             return Ok(None);
         }
         if !start.starts_with(magic) {
-            return Err(HelloError::Stranger(Stranger::of(start)));
+            return Err(HelloError::InvalidHandshake(InvalidHandshake::of(start)));
         }
         let Some(length) = start.get(8..12) else { return Ok(None) };
         let length = u32::from_le_bytes([length[0], length[1], length[2], length[3]]);

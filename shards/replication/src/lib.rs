@@ -68,6 +68,6 @@ pub use handlers::{
 pub use ids::{ClusterId, Identity, NodeUuid};
 pub use network::Network;
 pub use peers::Peer;
-pub use refusal::{Refusal, Stranger};
+pub use refusal::{InvalidHandshake, Refusal};
 pub use round_trips::RoundTrip;
 pub use stats::{Snapshot, Traffic};

@@ -1,7 +1,7 @@
 //! Why a connection is refused, with the messages for both nodes' logs.
 //!
 //! The node that refuses sends a code and its identity, and each node composes its own log message
-//! from them. A connection that does not speak the protocol between nodes is a [`Stranger`]. Pure,
+//! from them. A connection that does not speak the protocol between nodes is an [`InvalidHandshake`]. Pure,
 //! on any shard.
 
 use std::fmt;
@@ -201,7 +201,7 @@ impl fmt::Display for Cluster<'_> {
 
 /// Who connects to the Raft port, or responds at the address of one, without speaking its protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stranger {
+pub enum InvalidHandshake {
     Http,
     Tls,
     Kafka,
@@ -219,81 +219,81 @@ pub enum Stranger {
     TooManyHandshakes,
 }
 
-impl Stranger {
-    pub(crate) const ALL: [Stranger; 9] = [
-        Stranger::Http,
-        Stranger::Tls,
-        Stranger::Kafka,
-        Stranger::Unknown,
-        Stranger::Slow,
-        Stranger::Silent,
-        Stranger::Cut,
-        Stranger::Corrupt,
-        Stranger::TooManyHandshakes,
+impl InvalidHandshake {
+    pub(crate) const ALL: [InvalidHandshake; 9] = [
+        InvalidHandshake::Http,
+        InvalidHandshake::Tls,
+        InvalidHandshake::Kafka,
+        InvalidHandshake::Unknown,
+        InvalidHandshake::Slow,
+        InvalidHandshake::Silent,
+        InvalidHandshake::Cut,
+        InvalidHandshake::Corrupt,
+        InvalidHandshake::TooManyHandshakes,
     ];
 
     /// Guesses by the first bytes.
-    pub(crate) fn of(first: &[u8]) -> Stranger {
+    pub(crate) fn of(first: &[u8]) -> InvalidHandshake {
         const METHODS: [&[u8]; 9] =
             [b"GET ", b"POST", b"HEAD", b"PUT ", b"DELE", b"OPTI", b"PATC", b"CONN", b"PRI "];
         // A Kafka request: length, API key, API version, both small.
         let is_kafka = matches!(first, [0, _, _, _, 0, _, 0, 0..=31, ..]);
         match first {
-            _ if METHODS.iter().any(|method| first.starts_with(method)) => Stranger::Http,
-            [b'H', b'T', b'T', b'P', ..] => Stranger::Http,
-            [0x14..=0x17, 0x03, 0x00..=0x04, ..] => Stranger::Tls,
-            _ if is_kafka => Stranger::Kafka,
-            _ => Stranger::Unknown,
+            _ if METHODS.iter().any(|method| first.starts_with(method)) => InvalidHandshake::Http,
+            [b'H', b'T', b'T', b'P', ..] => InvalidHandshake::Http,
+            [0x14..=0x17, 0x03, 0x00..=0x04, ..] => InvalidHandshake::Tls,
+            _ if is_kafka => InvalidHandshake::Kafka,
+            _ => InvalidHandshake::Unknown,
         }
     }
 
     /// The value of the label `reason` in metrics.
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Stranger::Http => "http",
-            Stranger::Tls => "tls",
-            Stranger::Kafka => "kafka",
-            Stranger::Unknown => "unknown_protocol",
-            Stranger::Slow => "timeout",
-            Stranger::Silent => "silent",
-            Stranger::Cut => "cut",
-            Stranger::Corrupt => "damaged",
-            Stranger::TooManyHandshakes => "crowded",
+            InvalidHandshake::Http => "http",
+            InvalidHandshake::Tls => "tls",
+            InvalidHandshake::Kafka => "kafka",
+            InvalidHandshake::Unknown => "unknown_protocol",
+            InvalidHandshake::Slow => "timeout",
+            InvalidHandshake::Silent => "silent",
+            InvalidHandshake::Cut => "cut",
+            InvalidHandshake::Corrupt => "damaged",
+            InvalidHandshake::TooManyHandshakes => "crowded",
         }
     }
 
     /// What is sent before the connection is closed, so that the client can show the reason.
     pub(crate) const fn explanation(self) -> &'static [u8] {
         match self {
-            Stranger::Http => {
+            InvalidHandshake::Http => {
                 b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 79\r\n\
                   connection: close\r\n\r\n\
                   This port is for connections between Chronik nodes. HTTP is on the Kafka port.\n"
             }
             // A fatal alert: handshake_failure.
-            Stranger::Tls => &[0x15, 0x03, 0x01, 0x00, 0x02, 0x02, 0x28],
+            InvalidHandshake::Tls => &[0x15, 0x03, 0x01, 0x00, 0x02, 0x02, 0x28],
             _ => b"",
         }
     }
 }
 
-impl fmt::Display for Stranger {
+impl fmt::Display for InvalidHandshake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Stranger::Http => "it speaks HTTP, which is on the Kafka port",
-            Stranger::Tls => {
+            InvalidHandshake::Http => "it speaks HTTP, which is on the Kafka port",
+            InvalidHandshake::Tls => {
                 "it speaks TLS, which is not enabled between nodes; if it is a node, give this one \
                  raft.ssl_keystore_location too"
             }
-            Stranger::Kafka => "it is a Kafka client, which belongs on the Kafka port",
-            Stranger::Unknown => "it does not speak the protocol of Chronik nodes",
-            Stranger::Slow => "it did not complete its handshake in time",
-            Stranger::Silent => {
+            InvalidHandshake::Kafka => "it is a Kafka client, which belongs on the Kafka port",
+            InvalidHandshake::Unknown => "it does not speak the protocol of Chronik nodes",
+            InvalidHandshake::Slow => "it did not complete its handshake in time",
+            InvalidHandshake::Silent => {
                 "it closed the connection without a response, as a node does that stops or starts"
             }
-            Stranger::Cut => "it closed the connection during the handshake",
-            Stranger::Corrupt => "its handshake is damaged or malformed",
-            Stranger::TooManyHandshakes => {
+            InvalidHandshake::Cut => "it closed the connection during the handshake",
+            InvalidHandshake::Corrupt => "its handshake is damaged or malformed",
+            InvalidHandshake::TooManyHandshakes => {
                 "it was closed for newer connections before its handshake was complete"
             }
         })

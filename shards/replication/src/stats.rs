@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use crate::hello::Purpose;
-use crate::refusal::{Refusal, Stranger};
+use crate::refusal::{InvalidHandshake, Refusal};
 
 /// Why a message was dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +43,7 @@ pub(crate) struct Stats {
     drops: [Cell<u64>; Loss::ALL.len()],
     /// Handshakes that this node has refused, by reason.
     refused: [Cell<u64>; Refusal::ALL.len() + 1],
-    strangers: [Cell<u64>; Stranger::ALL.len()],
+    invalid_handshakes: [Cell<u64>; InvalidHandshake::ALL.len()],
     pub(crate) connected: Cell<u64>,
     pub(crate) accepted: Cell<u64>,
     pub(crate) failed: Cell<u64>,
@@ -94,8 +94,8 @@ impl Stats {
         add(&self.refused[why as usize], 1);
     }
 
-    pub(crate) fn stranger(&self, who: Stranger) {
-        add(&self.strangers[who as usize], 1);
+    pub(crate) fn count_invalid_handshake(&self, who: InvalidHandshake) {
+        add(&self.invalid_handshakes[who as usize], 1);
     }
 
     pub(crate) fn snapshot(&self) -> Snapshot {
@@ -103,11 +103,12 @@ impl Stats {
             Purpose::ALL.map(|purpose| (purpose.name(), self.traffic[purpose as usize].get()));
         let drops = Loss::ALL.map(|why| (why.name(), self.drops[why as usize].get()));
         let refusals = Refusal::ALL.map(|why| (why.name(), self.refused[why as usize].get()));
-        let strangers = Stranger::ALL.map(|who| (who.name(), self.strangers[who as usize].get()));
+        let invalid_handshakes = InvalidHandshake::ALL
+            .map(|who| (who.name(), self.invalid_handshakes[who as usize].get()));
         Snapshot {
             traffic: traffic.into(),
             messages_dropped: drops.into(),
-            handshakes_refused: refusals.into_iter().chain(strangers).collect(),
+            handshakes_refused: refusals.into_iter().chain(invalid_handshakes).collect(),
             connections_made: self.connected.get(),
             connections_accepted: self.accepted.get(),
             connections_failed: self.failed.get(),
@@ -157,11 +158,11 @@ mod tests {
     fn every_reason_has_a_name_and_a_counter_of_its_own() {
         let stats = Stats::default();
         Refusal::ALL.into_iter().for_each(|why| stats.refused(why));
-        Stranger::ALL.into_iter().for_each(|who| stats.stranger(who));
+        InvalidHandshake::ALL.into_iter().for_each(|who| stats.count_invalid_handshake(who));
         Loss::ALL.into_iter().for_each(|why| stats.dropped(why));
         Purpose::ALL.into_iter().for_each(|purpose| stats.received(purpose, 7));
         let sum = stats.snapshot();
-        assert_eq!(sum.handshakes_refused.len(), Refusal::ALL.len() + Stranger::ALL.len());
+        assert_eq!(sum.handshakes_refused.len(), Refusal::ALL.len() + InvalidHandshake::ALL.len());
         assert!(sum.handshakes_refused.values().all(|count| *count == 1));
         assert!(sum.messages_dropped.values().all(|count| *count == 1));
         assert!(sum.traffic.values().all(|traffic| traffic.bytes_in == 7));

@@ -24,7 +24,7 @@ const BUSY_READ_BYTES: usize = 256 << 10;
 
 /// The first byte that a TLS client sends. No hello begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// The fatal alert access_denied. Unlike a response to a hello, it tells a stranger nothing about this node.
+/// The fatal alert access_denied. Unlike a response to a hello, it tells an unauthenticated peer nothing about this node.
 pub(crate) const TLS_IS_REQUIRED: &[u8] = &[0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 0x31];
 
 pub(crate) struct Wire(Transport);

@@ -76,7 +76,7 @@ impl Quota {
     pub(crate) fn of(broker: &Broker, request: &Request, rate: Rate) -> Option<Quota> {
         let image = broker.metadata().image_with_quotas()?;
         if awaits_login(broker, &request.context) {
-            // A stranger may claim any client id, and is not the anonymous user of other listeners.
+            // An unauthenticated client may claim any client id, and is not the anonymous user of other listeners.
             return None;
         }
         let (user, client) = (request.context.user(), request.client_id.as_deref().unwrap_or(""));

@@ -8,9 +8,9 @@
 pub struct Profile {
     /// The value of `security_profile`.
     pub name: &'static str,
-    /// The node does not start while a listener, a port or gossip is open to strangers.
+    /// The node does not start while a listener, a port or gossip is open to unauthenticated clients.
     pub refuses_openings: bool,
-    /// Every HTTP route except the probes needs a user, and the probes show strangers no names.
+    /// Every HTTP route except the probes needs a user, and the probes show unauthenticated clients no names.
     pub http_needs_user: bool,
     /// Without a keystore of its own, the metrics port uses that of the admin port.
     pub metrics_share_admin_tls: bool,

@@ -1,6 +1,6 @@
 //! Keeps the keys of the OAuth issuer up to date: every minute, and when a token names an unknown key.
 //!
-//! Strangers can send such tokens, so the attempts have a pause between them. While they fail, the last keys stay.
+//! Anybody can send such tokens, so the attempts have a pause between them. While they fail, the last keys stay.
 //! Shard 0 fetches for all shards.
 
 use std::io;

@@ -101,7 +101,7 @@ pub(super) async fn health(broker: &Broker) -> HttpResponse {
 }
 
 /// What is left of a probe's response if it must show no names. The status stays.
-pub(super) fn for_stranger(response: HttpResponse) -> HttpResponse {
+pub(super) fn for_unauthenticated(response: HttpResponse) -> HttpResponse {
     if let Ok(Value::Object(mut body)) = serde_json::from_slice(&response.body) {
         let details = body["problem_details"].as_array().into_iter().flatten();
         let kinds = Value::from_iter(details.clone().map(|it| it["kind"].clone()));

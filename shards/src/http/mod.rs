@@ -73,10 +73,12 @@ pub(crate) async fn handle(broker: Broker, request: HttpRequest, proofs: Proofs)
         Ok(handler) => handler(broker, request).await,
         Err(missing) => missing,
     };
-    let is_stranger = verdict.as_ref().is_err_and(gate::Refusal::is_about_credentials);
+    let is_unauthenticated = verdict.as_ref().is_err_and(gate::Refusal::is_about_credentials);
     match access {
-        Access::Probe if is_stranger => health::for_stranger(respond(broker, request).await),
-        Access::Greeting if is_stranger => gate::Refusal::UserMissing.response(),
+        Access::Probe if is_unauthenticated => {
+            health::for_unauthenticated(respond(broker, request).await)
+        }
+        Access::Greeting if is_unauthenticated => gate::Refusal::UserMissing.response(),
         _ => match gate::audited(broker.shard(), broker.network(), &request, verdict) {
             Ok(entry) => gate::settled(entry, respond(broker, request).await),
             Err(refusal) => refusal,

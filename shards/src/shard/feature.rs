@@ -129,7 +129,7 @@ pub type Endpoint =
 /// The kinds of routes. `http/gate.rs` says what each demands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// A health check. A stranger gets its status code, but no names.
+    /// A health check. An unauthenticated client gets its status code, but no names.
     Probe,
     /// Commands learn from its response what the port demands. So a refusal is expected, and not logged.
     Greeting,

@@ -144,8 +144,8 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
     subject.run(&["topic", "delete", "merger-plans", "--yes"]);
 
     let address = format!("127.0.0.1:{port}");
-    let mut stranger = subject.command(&["bug-report", "cluster", "-b", &address]);
-    assert!(super::refusal(output(stranger.env_remove("CHRONIK_COMMAND_CONFIG")))
+    let mut unauthenticated = subject.command(&["bug-report", "cluster", "-b", &address]);
+    assert!(super::refusal(output(unauthenticated.env_remove("CHRONIK_COMMAND_CONFIG")))
         .1
         .contains("admin token"));
     let report = |name: &str, flags: &[&str]| {

@@ -179,7 +179,7 @@ fn users_have_their_acls_and_quotas_on_every_node() {
     assert_eq!(alice.status("GET /topics"), 401);
 }
 
-/// A stranger gets 401 for all that `alice` is denied.
+/// An unauthenticated client gets 401 for all that `alice` is denied.
 fn assert_denied(alice: &Api, offsets: Value) {
     let paths = "/cluster /cluster/traffic /nodes/1/stop /topics/secret /topics/missing /topics/secret/partitions \
                  /topics/secret/records /topics/mine/records?from=group&group=theirs /groups/theirs \

@@ -24,7 +24,7 @@ fn said_of(broker: &Broker, port: u16) -> String {
 }
 
 #[test]
-fn the_start_screen_says_what_a_stranger_can_do_on_each_port() {
+fn the_start_screen_says_what_an_unauthenticated_client_can_do_on_each_port() {
     let file = secret_file();
     let token = format!("--admin-token-file {}", file.path().display());
     for (flags, is_open) in [

@@ -188,7 +188,7 @@ fn routes_in(path: &Path, found: &mut Vec<(String, String)>) {
 }
 
 #[test]
-fn no_route_but_a_probe_serves_a_stranger() {
+fn no_route_but_a_probe_serves_an_unauthenticated_client() {
     let (node, root) = (Strict::start(), PathBuf::from(env!("CARGO_MANIFEST_DIR")));
     let [mut own, mut of_console] = [Vec::new(), Vec::new()];
     routes_in(&root.join("shards"), &mut own);
@@ -217,9 +217,9 @@ fn no_route_but_a_probe_serves_a_stranger() {
             ),
             _ => assert_eq!(statuses, [401, 403, 403], "{path}"),
         }
-        let stranger = ask(node.metrics, method, path, "");
-        assert!(stranger.status >= 400 || path.starts_with("/health"), "{path}");
-        assert!(!stranger.body.contains("takeover"), "{path}");
+        let unauthenticated = ask(node.metrics, method, path, "");
+        assert!(unauthenticated.status >= 400 || path.starts_with("/health"), "{path}");
+        assert!(!unauthenticated.body.contains("takeover"), "{path}");
     }
     for (method, path) in
         of_console.iter().filter(|it| !["/session", "/waiting"].contains(&it.1.as_str()))

@@ -9,7 +9,7 @@ use crate::support::http::request_with;
 use crate::support::{output, ports, Broker};
 
 #[test]
-fn only_the_metrics_port_shows_names_to_strangers() {
+fn only_the_metrics_port_shows_names_to_unauthenticated_clients() {
     let node = Strict::with_profile("default", "--log-filter info");
     for path in ["/metrics/topics", "/cluster/status", "/cluster/clients", "/cluster/usage"] {
         let proofs = [String::new(), basic("counsel", PASSWORD), basic("reader", PASSWORD)];

@@ -318,7 +318,7 @@ impl Cluster {
     }
 
     /// Starts a node of another cluster, of which nothing is recorded.
-    pub fn start_stranger(&self, host: &str, options: Options) -> NodeId {
+    pub fn start_foreign_node(&self, host: &str, options: Options) -> NodeId {
         self.sim.add_node(host, SHARDS, move |shard| {
             broker(shard, CLONE, Arc::new(options.clone()), Default::default())
         })

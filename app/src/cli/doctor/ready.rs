@@ -117,7 +117,7 @@ pub(crate) fn ask(config: &Config, address: SocketAddr) -> Result<Response, Fail
     get(config, address, "/health/ready", RESPONSE_LIMIT)
 }
 
-/// `GET /health`, which shows a stranger the kinds of the problems.
+/// `GET /health`, which shows an unauthenticated client the kinds of the problems.
 pub(crate) fn ask_kinds(config: &Config, address: SocketAddr) -> Result<Response, Failure> {
     get(config, address, "/health", RESPONSE_LIMIT)
 }

@@ -407,11 +407,11 @@ fn two_nodes_with_one_id_do_not_count() {
 }
 
 #[test]
-fn strangers_and_wrong_addresses_are_named() {
+fn foreign_nodes_and_wrong_addresses_are_named() {
     let (mut formation, _) = Formation::start(config(1, LIST, 0, 0), None).unwrap();
     let other = Config { cluster_name: "test".into(), ..config(2, LIST, 0, 0) };
-    let stranger = Formation::start(other, None).unwrap().0;
-    let effects = formation.receive(stranger.message(NodeId(1), Body::Hello));
+    let foreign = Formation::start(other, None).unwrap().0;
+    let effects = formation.receive(foreign.message(NodeId(1), Body::Hello));
     assert_eq!(effects.log[0].level, Level::Warn);
     assert!(effects.log[0].text.contains("a cluster named `test`"), "{:?}", effects.log);
     assert!(effects.reply.is_some(), "the other side is to know as well");

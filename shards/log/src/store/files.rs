@@ -672,7 +672,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_have_twenty_digits_and_strangers_are_left_alone() {
+    fn names_have_twenty_digits_and_other_files_are_left_alone() {
         assert_eq!(file_name(Offset(42), FileKind::Segment), "00000000000000000042.log");
         for kind in FileKind::ALL {
             let name = file_name(Offset(i64::MAX), kind);

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_replication::{
-    AskError, ClusterId, Config, ConnectError, Identity, Network, Refusal, Stranger,
+    AskError, ClusterId, Config, ConnectError, Identity, InvalidHandshake, Network, Refusal,
 };
 use rt::sim::{SimOptions, Simulation};
 use rt::{ListenOptions, Shard};
@@ -63,8 +63,8 @@ fn nodes_without_a_cluster_respond_to_each_other() {
                 other => panic!("{other:?}"),
             }
             match ask("kafka", "").await {
-                Err(AskError::Connect(error @ ConnectError::Stranger { stranger, .. })) => {
-                    assert_eq!(stranger, Stranger::Silent);
+                Err(AskError::Connect(error @ ConnectError::InvalidHandshake { cause, .. })) => {
+                    assert_eq!(cause, InvalidHandshake::Silent);
                     let text = error.to_string();
                     assert!(text.contains("is not the Raft port of a Chronik node"), "{text}");
                 }

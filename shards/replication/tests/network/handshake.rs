@@ -1,4 +1,4 @@
-//! Who is refused, what both sides read in their logs, and that strangers cost little.
+//! Who is refused, what both sides read in their logs, and that invalid handshakes cost little.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -203,7 +203,7 @@ async fn rest(stream: &Stream) -> Vec<u8> {
 }
 
 #[test]
-fn strangers_are_named_and_sent_away() {
+fn invalid_handshakes_are_named_and_rejected() {
     let http = b"GET /metrics HTTP/1.1\r\nhost: node1:9093\r\n\r\n".to_vec();
     let mut tls = vec![0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
     tls.extend([7; 500]);

@@ -51,7 +51,7 @@ const LAST_READ_MAX: Duration = Duration::from_secs(5);
 pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Response {
     let version = request.version;
     let replica = if version >= 15 { body.replica_state.replica_id } else { body.replica_id };
-    let stranger = !CONSUMER_IDS.contains(&replica.0);
+    let is_foreign_replica = !CONSUMER_IDS.contains(&replica.0);
     if !(0..=1).contains(&body.isolation_level) {
         return refuse(broker.stats(), &request, ErrorCode::InvalidRequest);
     }
@@ -93,7 +93,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     if let Some(end) = session_end {
         limits.max_wait = limits.max_wait.min(end.saturating_since(now));
     }
-    let consumer = consumer(&broker, &request, &body, stranger);
+    let consumer = consumer(&broker, &request, &body, is_foreign_replica);
     let mut stopwatch = Stopwatch::since(broker.network().phases.sample(Timed::Fetch, now));
     let mut slots = Slots::new(broker.sessions(), broker.cluster(), consumer, &mut plan, now);
     // Reserves the memory until this handler returns the response; from then on the connection
@@ -108,7 +108,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     }
     let slots = slots.finish();
     let until = broker.shard().now() + SUCCESSOR_WAIT_MAX;
-    while !stranger
+    while !is_foreign_replica
         && slots.iter().any(|slot| awaits_successor(broker.cluster(), slot.found.error, slot.group))
         && broker.shard().now() < until
     {

@@ -251,10 +251,10 @@ fn topics_are_deleted_by_id() {
     let state = |topic: Option<&str>, id: Uuid| {
         DeleteTopicState::default().with_name(topic.map(name)).with_topic_id(id)
     };
-    let stranger = Uuid::from_u128(99);
+    let unknown = Uuid::from_u128(99);
     let topics = vec![
         state(None, a),
-        state(None, stranger),
+        state(None, unknown),
         state(Some("b"), b),
         state(None, Uuid::nil()),
         state(None, c),

@@ -40,9 +40,9 @@ pub(super) fn check_manual(
             twice[0]
         ));
     }
-    if let Some(stranger) = sorted.iter().find(|node| image.broker(**node).is_none()) {
+    if let Some(unknown) = sorted.iter().find(|node| image.broker(**node).is_none()) {
         return refuse(format!(
-            "The manual partition assignment includes broker {stranger}, but no such broker is \
+            "The manual partition assignment includes broker {unknown}, but no such broker is \
              registered."
         ));
     }

@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// For how long the leader is given to carry the command out.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a node with an open Raft port refuses what would give a stranger rights.
+/// Why a node with an open Raft port refuses what would give an unauthenticated peer rights.
 pub const UNTRUSTED: &str =
     "clients of this cluster must authenticate, and nodes do not: set raft.ssl_keystore_location on \
      all nodes, or raft.trusted_network = true on the members if only nodes can reach the Raft port";

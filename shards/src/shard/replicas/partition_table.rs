@@ -53,8 +53,8 @@ pub(crate) struct Inner {
     pub(crate) offline: RefCell<BTreeMap<GroupId, String>>,
     /// Those of them that have another history than their leader.
     pub(super) diverged: RefCell<BTreeSet<GroupId>>,
-    /// See [`PartitionTable::has_strangers`].
-    pub(super) strangers: Cell<bool>,
+    /// See [`PartitionTable::has_unknown_replicas`].
+    pub(super) has_unknown_replicas: Cell<bool>,
     /// Whether the data directories may have files that `set_aside.rs` must look at.
     pub(super) has_set_aside: Cell<bool>,
     /// The directories of former replicas that `leftovers.rs` keeps, each with the reason.
@@ -87,7 +87,7 @@ impl PartitionTable {
             lost: Cell::new(lost),
             offline: RefCell::new(BTreeMap::new()),
             diverged: RefCell::default(),
-            strangers: Cell::new(false),
+            has_unknown_replicas: Cell::new(false),
             has_set_aside: Cell::new(true),
             leftovers: RefCell::default(),
             alarm: Notify::new(),
@@ -224,7 +224,7 @@ impl PartitionTable {
 
     /// The log has replicas that the metadata does not know yet. Until it does, files of unknown
     /// topics must not be deleted, since they may belong to these replicas.
-    pub(crate) fn has_strangers(&self) -> bool {
-        self.inner.strangers.get()
+    pub(crate) fn has_unknown_replicas(&self) -> bool {
+        self.inner.has_unknown_replicas.get()
     }
 }

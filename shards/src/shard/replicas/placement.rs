@@ -126,9 +126,9 @@ impl Broker {
     /// only between two images, because a topic that is created in the meantime would be treated as
     /// deleted.
     async fn sweep(&self) {
-        let strangers =
-            self.call_all(|broker| async move { broker.partition_table().has_strangers() });
-        if strangers.await.contains(&true) {
+        let unknown_replicas =
+            self.call_all(|broker| async move { broker.partition_table().has_unknown_replicas() });
+        if unknown_replicas.await.contains(&true) {
             return;
         }
         let (storage, image) = (self.partition_table().storage(), self.image());
@@ -612,7 +612,7 @@ impl PartitionTable {
                     "the write-ahead log contains {owner}, but the metadata does not know this \
                      group: the metadata has lost its last changes; the data of the group is kept"
                 );
-                self.inner.strangers.set(true);
+                self.inner.has_unknown_replicas.set(true);
                 continue;
             }
             // The files of deleted topics are removed as a whole.

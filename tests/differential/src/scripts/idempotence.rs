@@ -14,7 +14,7 @@ pub(super) fn script(pair: &mut Pair) {
     ids(pair);
     window(pair);
     epochs(pair);
-    strangers(pair);
+    unknown_producers(pair);
     described(pair);
 }
 
@@ -105,7 +105,7 @@ fn epochs(pair: &mut Pair) {
     ask("the highest epoch goes on", i16::MAX, 1);
 }
 
-fn strangers(pair: &mut Pair) {
+fn unknown_producers(pair: &mut Pair) {
     create(pair, "id-any", 1, &[("retention.ms", "-1")]);
     let mut ask = |what: &str, id: i64, epoch: i16, first: i32| {
         produce(pair, what, "id-any", batch(id, epoch, first, 1));

@@ -30,7 +30,7 @@ pub(super) fn script(pair: &mut Pair) {
     votes(pair);
     static_members(pair);
     static_leaving(pair);
-    strangers(pair);
+    other_protocol_types(pair);
 }
 
 fn joining(group: &str, member: &str, protocols: &[(&str, &'static str)]) -> JoinGroupRequest {
@@ -438,7 +438,7 @@ fn static_leaving(pair: &mut Pair) {
 }
 
 /// Groups of another kind than consumers, and members whose metadata is no subscription.
-fn strangers(pair: &mut Pair) {
+fn other_protocol_types(pair: &mut Pair) {
     let group = "mb-connect";
     let joining = || {
         let mut request = joining(group, "", &[("v2", "metadata")]);

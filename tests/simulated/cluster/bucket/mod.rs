@@ -2,12 +2,12 @@
 
 mod ages;
 mod disasters;
+mod foreign_clusters;
 mod long_history;
 mod losses;
 mod schemas;
 mod slow_stores;
 mod stops;
-mod strangers;
 mod tiered_storage;
 mod validated;
 

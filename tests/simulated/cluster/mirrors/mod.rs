@@ -53,7 +53,7 @@ pub fn with_sources(mut options: Options, hosts: Vec<String>) -> Options {
 pub fn start_other(cluster: &Cluster, nodes: usize) -> NodeId {
     let alone = Options { cluster: None, advertised_addr: Some(OTHER.into()), ..options(1, 1) };
     let hosts = (1..=nodes).map(|node| format!("broker{node}")).collect();
-    cluster.start_stranger(OTHER, with_sources(alone, hosts))
+    cluster.start_foreign_node(OTHER, with_sources(alone, hosts))
 }
 
 impl ClusterClient {

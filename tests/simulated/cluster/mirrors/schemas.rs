@@ -20,7 +20,7 @@ fn pair() -> Pair {
     let cluster = Cluster::tuned(1, &[Duration::ZERO; 3], tune);
     cluster.await_starts(1);
     let alone = Options { cluster: None, advertised_addr: Some(OTHER.into()), ..options(1, 1) };
-    let other = cluster.start_stranger(OTHER, with_registry(with_sources(alone, Vec::new())));
+    let other = cluster.start_foreign_node(OTHER, with_registry(with_sources(alone, Vec::new())));
     Pair { cluster, other }
 }
 

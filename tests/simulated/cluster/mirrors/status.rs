@@ -280,7 +280,7 @@ fn acls_are_compared_or_synced_until_the_promotion() {
     cluster.await_starts(1);
     let mut alone = Options { cluster: None, advertised_addr: Some(OTHER.into()), ..options(1, 1) };
     secure(&mut alone);
-    let other = cluster.start_stranger(OTHER, alone);
+    let other = cluster.start_foreign_node(OTHER, alone);
     Pair { cluster, other }.run(async |source, target| {
         target.acquainted(3).await;
         linked(&source, &target, 1).await;

@@ -1,9 +1,9 @@
-//! What a stranger can do at the admin port.
+//! What an unauthenticated client can do at the admin port.
 
 use super::*;
 
 #[test]
-fn strangers_are_refused_if_clients_log_in_even_without_acls() {
+fn unauthenticated_clients_are_refused_if_clients_log_in_even_without_acls() {
     run(
         |security| security.has_acls = false,
         |node| async move {

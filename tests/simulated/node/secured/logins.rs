@@ -45,7 +45,7 @@ fn nothing_is_served_before_a_login() {
 }
 
 #[test]
-fn a_stranger_gets_little_memory_limited_time_and_no_http() {
+fn an_unauthenticated_client_gets_little_memory_limited_time_and_no_http() {
     run(
         |_| {},
         |node| async move {

@@ -207,7 +207,7 @@ fn denied_requests_take_time_too() {
 }
 
 #[test]
-fn a_stranger_cannot_use_up_the_quota_of_a_client_id() {
+fn an_unauthenticated_client_cannot_use_up_the_quota_of_a_client_id() {
     run(
         |_| {},
         |node| async move {
