@@ -7,7 +7,7 @@ use formation::Address;
 use rt::{Dir, Shard};
 use shards::config::PeerOptions;
 use shards::metadata::NodeId;
-use shards::repair::{RepairError, Site, Survey};
+use shards::repair::{NodeInspection, RepairError, Site};
 use thiserror::Error;
 use wal::directories::Directories;
 use wal::WalOptions;
@@ -36,7 +36,7 @@ pub enum AloneError {
 pub struct Remains {
     site: Site,
     stored: formation::Stored,
-    pub survey: Survey,
+    pub inspection: NodeInspection,
 }
 
 impl Remains {
@@ -47,8 +47,8 @@ impl Remains {
         let stored = formation_driver::stored(data).await?.ok_or(AloneError::NoCluster)?;
         let site = Site::open(shard, directories.clone(), NodeId(identity.node_id)).await?;
         let site = site.ok_or(AloneError::NoCluster)?;
-        let survey = site.survey_alone()?;
-        Ok(Remains { site, stored, survey })
+        let inspection = site.inspect_alone()?;
+        Ok(Remains { site, stored, inspection })
     }
 
     /// Leaves only this node in the cluster; the next start finds it so. `own` is this node as others reach it,
@@ -66,6 +66,6 @@ impl Remains {
         let stored = self.stored.alone(random_uuid(shard), address).ok_or(AloneError::NoCluster)?;
         data.replace(formation_driver::FILE, &stored.encode()).await?;
         let options = log_options(self.site.shards());
-        Ok(self.site.stand_alone(&self.survey, options).await?)
+        Ok(self.site.stand_alone(&self.inspection, options).await?)
     }
 }

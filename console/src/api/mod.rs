@@ -1,6 +1,6 @@
 //! The operations of `/api/v1`, a file or directory for each page of the console. On shard 0.
 //!
-//! An operation has no state: it reads its call, asks the broker or the survey, and writes JSON.
+//! An operation has no state: it reads its call, asks the broker or the snapshot, and writes JSON.
 
 mod cluster;
 mod diagnosis;

@@ -18,7 +18,7 @@ use super::paging::{page, Paging};
 use super::Call;
 use crate::error::Result;
 use crate::http::reply::Reply;
-use crate::observe::survey::{missing, standing, Survey, TopicRow};
+use crate::observe::snapshot::{missing, standing, ClusterSnapshot, TopicRow};
 use crate::observe::{positions, rounded};
 
 pub(crate) async fn list(call: Call) -> Result<Reply> {
@@ -35,10 +35,10 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
         _ => |_| 0,
     };
     let with_internal = call.query.choice("internal", &["false", "true"])? == "true";
-    let survey = Survey::of(&call.console).await;
+    let snapshot = ClusterSnapshot::of(&call.console).await;
     let mut yielder = Yielder::in_background(call.console.shard());
     let mut rows = Vec::new();
-    for row in &survey.topics {
+    for row in &snapshot.topics {
         let is_wanted =
             (with_internal || !row.topic.is_internal()) && paging.matches(&row.topic.name);
         if is_wanted && call.sees_topic(&row.topic.name) {
@@ -46,7 +46,7 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
         }
         yielder.step().await;
     }
-    Ok(page(rows.len(), paging.sorted(rows).map(summary), survey.reports.notes()))
+    Ok(page(rows.len(), paging.sorted(rows).map(summary), snapshot.reports.notes()))
 }
 
 fn summary(TopicRow { topic, link, figures, partitions }: &TopicRow) -> Value {
@@ -70,13 +70,13 @@ fn summary(TopicRow { topic, link, figures, partitions }: &TopicRow) -> Value {
 pub(crate) async fn describe(call: Call) -> Result<Reply> {
     use Operation::*;
     let topic_now = call.topic(ApiKey::Metadata, &call.name)?;
-    let survey = Survey::of(&call.console).await;
-    let row = survey.topic(&call.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let snapshot = ClusterSnapshot::of(&call.console).await;
+    let row = snapshot.topic(&call.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let operations = [Read, Write, Alter, AlterConfigs, Delete];
     let mut topic = summary(row);
     topic["id"] = row.topic.id.to_string().into();
     topic["operations"] = call.operations(&operations, Resource::Topic, &call.name).into();
-    topic["notes"] = survey.reports.notes().into();
+    topic["notes"] = snapshot.reports.notes().into();
     topic["validated"] = validated(&topic_now);
     topic["settings"] = match call.has(DescribeConfigs, Resource::Topic, &call.name) {
         true => settings(&call).await?,

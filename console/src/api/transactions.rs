@@ -1,6 +1,6 @@
 //! `/transactions`: those that are open or hang, and aborting one.
 //!
-//! Coordinators describe their transactions. The survey adds those that only a partition knows.
+//! Coordinators describe their transactions. The snapshot adds those that only a partition knows.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::error::{Error, Result};
 use crate::http::reply::Reply;
 use crate::nodes::{self, abort::Abort};
 use crate::observe::replicas::Held;
-use crate::observe::survey::Survey;
+use crate::observe::snapshot::ClusterSnapshot;
 
 /// Of one node. The oldest are preferred.
 const DESCRIBED_MAX: usize = 2000;
@@ -41,9 +41,9 @@ pub(crate) fn is_overdue(age_ms: i64, timeout_ms: i32) -> bool {
 }
 
 pub(crate) async fn list(call: Call) -> Result<Reply> {
-    let (paging, survey) = (Paging::of(&call.query)?, Survey::of(&call.console).await);
-    let ask = async |node| (node, open_at(&call, node, &paging, &survey).await);
-    let responses = rt::join_all(survey.nodes.keys().map(|node| ask(*node))).await;
+    let (paging, snapshot) = (Paging::of(&call.query)?, ClusterSnapshot::of(&call.console).await);
+    let ask = async |node| (node, open_at(&call, node, &paging, &snapshot).await);
+    let responses = rt::join_all(snapshot.nodes.keys().map(|node| ask(*node))).await;
     let (now_ms, mut rows, mut notes) = (call.console.shard().wall_ms(), Vec::new(), Vec::new());
     for (node, response) in responses {
         let note =
@@ -58,8 +58,8 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
             rows.push(((urgency, rows.len()), Row::Known(node, it)));
         }
     }
-    for held in &survey.orphans {
-        let Some(at) = survey.image.partition_by_group(GroupId(held.group)) else { continue };
+    for held in &snapshot.orphans {
+        let Some(at) = snapshot.image.partition_by_group(GroupId(held.group)) else { continue };
         // As in DescribeProducers.
         if paging.matches(&at.topic.name)
             && call.has(Operation::Read, Resource::Topic, &at.topic.name)
@@ -79,11 +79,11 @@ async fn open_at(
     call: &Call,
     node: NodeId,
     paging: &Paging,
-    survey: &Survey,
+    snapshot: &ClusterSnapshot,
 ) -> Result<(Vec<Described>, bool)> {
     let states = [ONGOING, "PrepareCommit", "PrepareAbort"];
     let mut listed = transactions::list(&call.client, node.0, &states).await?;
-    let ages = survey.reports.transaction_ages();
+    let ages = snapshot.reports.transaction_ages();
     listed.sort_by_cached_key(|it| {
         Reverse((paging.matches(&it.transactional_id), ages.get(&it.producer_id.0)))
     });

@@ -2,7 +2,7 @@
 //!
 //! Each node watches itself, also while no console is open, so that the charts have a past. It only
 //! reads counters, in small steps behind all other tasks, and wakes no quiesced Raft group. The node
-//! that a console asks collects the reports of all nodes into a survey. On shard 0.
+//! that a console asks collects the reports of all nodes into a snapshot. On shard 0.
 
 pub(crate) mod groups;
 pub(crate) mod polls;
@@ -10,7 +10,7 @@ pub(crate) mod positions;
 mod rebalances;
 pub(crate) mod replicas;
 pub(crate) mod report;
-pub(crate) mod survey;
+pub(crate) mod snapshot;
 pub(crate) mod traffic;
 mod uncommitted;
 
@@ -38,8 +38,8 @@ pub(crate) struct Observed {
     traffic: traffic::Recorded,
     lags: groups::Lags,
     replicas: Cached<replicas::Counted>,
-    reports: Cached<survey::Reports>,
-    survey: Cached<survey::Survey>,
+    reports: Cached<snapshot::Reports>,
+    snapshot: Cached<snapshot::ClusterSnapshot>,
     pub chart: Cached<Reply>,
     pub clients: Cached<Reply>,
 }
@@ -48,7 +48,7 @@ impl Observed {
     /// The next response must show a change that was made through this node.
     pub(crate) fn outdate(&self) {
         self.reports.outdate();
-        self.survey.outdate();
+        self.snapshot.outdate();
     }
 }
 

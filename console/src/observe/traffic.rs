@@ -74,7 +74,7 @@ pub(crate) async fn of_cluster(console: &Console) -> (Vec<Point>, Vec<String>) {
                 response.points.into_iter().for_each(|point| recorded.add(node, point));
                 complete_ms = complete_ms.min(recorded.last(node).map_or(now_ms, |it| it.time_ms));
             }
-            Err(error) => notes.push(super::survey::missing(&error)),
+            Err(error) => notes.push(super::snapshot::missing(&error)),
         }
     }
     // A node whose clock is far behind must not hold the chart back.

@@ -137,12 +137,12 @@ pub async fn inspect_state_files(
 
 /// Adds up what segments have in kept WAL files.
 #[derive(Default)]
-pub struct KeptSurvey {
+pub struct KeptTotals {
     usage: Rc<Usage>,
     holes: Vec<Rc<Holes>>,
 }
 
-impl KeptSurvey {
+impl KeptTotals {
     pub async fn add(&mut self, dir: &Dir, base_offset: Offset) -> io::Result<()> {
         self.holes.extend(Holes::load(dir, base_offset, &self.usage).await?);
         Ok(())

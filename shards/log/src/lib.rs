@@ -51,7 +51,7 @@ pub use flush::segment_flush::{
 };
 pub use flush::staged_batches::{StagedBatch, StagedEntry, STAGED_HEAD_BYTES};
 pub use inspect::{
-    export_segment, inspect_list, inspect_segment, inspect_state_files, BatchReport, KeptSurvey,
+    export_segment, inspect_list, inspect_segment, inspect_state_files, BatchReport, KeptTotals,
     SegmentReport, StateReport,
 };
 pub use partition::{OpenError, OpenedLog, PartitionLog};

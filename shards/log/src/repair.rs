@@ -1,7 +1,7 @@
 //! What an operator's repair does to the segments of a partition: the broker is stopped.
 //!
-//! [`LogSurvey::take`] reads every batch, and changes nothing except that it completes an
-//! interrupted segment swap. [`LogSurvey::repair`] makes corrupt
+//! [`LogInspection::take`] reads every batch, and changes nothing except that it completes an
+//! interrupted segment swap. [`LogInspection::repair`] makes corrupt
 //! segments intact, with placeholders for lost records ([`placeholder`]), and closes the one that was
 //! being written where that is asked for; the caller then writes the checkpoint that it gives. On one
 //! shard, with nobody else in the directory.
@@ -44,7 +44,7 @@ use scan::{begins_with, follow, scan, Expected};
 pub use placeholder::{is_placeholder, may_hide_markers, placeholder, RESERVED_OFFSETS};
 
 /// The segments of one partition, up to what its checkpoint says.
-pub struct LogSurvey {
+pub struct LogInspection {
     context: Rc<LogContext>,
     identity: PartitionIdentity,
     checkpoint: LogCheckpoint,
@@ -94,17 +94,17 @@ impl EntryReader for NoLog {
     }
 }
 
-impl LogSurvey {
+impl LogInspection {
     /// If compaction has replaced segments that were not closed at the time of `checkpoint`, a later
     /// checkpoint is lost, and this one does not describe the files. Then the result is that of
-    /// [`LogSurvey::without_checkpoint`], with the generation and the log start of this one. The
+    /// [`LogInspection::without_checkpoint`], with the generation and the log start of this one. The
     /// checkpoint of a group's creation is empty.
     pub async fn if_outdated(
         context: &Rc<LogContext>,
         identity: &PartitionIdentity,
         checkpoint: &Bytes,
         index: Index,
-    ) -> Result<Option<LogSurvey>, OpenError> {
+    ) -> Result<Option<LogInspection>, OpenError> {
         let checkpoint = match checkpoint.is_empty() {
             true => without_segments(identity, index, Offset(0)),
             false => LogCheckpoint::decode(checkpoint, Some(identity))?,
@@ -118,7 +118,9 @@ impl LogSurvey {
             if facts.is_some_and(|facts| facts.last_index == Index(0) && facts.next_offset > end) {
                 let start = checkpoint.log_start;
                 let refusal = "the checkpoint that describes the compacted segments is lost";
-                return Ok(Some(LogSurvey::guess(context, identity, index, start, refusal).await?));
+                return Ok(Some(
+                    LogInspection::guess(context, identity, index, start, refusal).await?,
+                ));
             }
         }
         Ok(None)
@@ -129,7 +131,7 @@ impl LogSurvey {
         context: &Rc<LogContext>,
         identity: &PartitionIdentity,
         checkpoint: &Bytes,
-    ) -> Result<LogSurvey, OpenError> {
+    ) -> Result<LogInspection, OpenError> {
         let bytes = checkpoint;
         let checkpoint = LogCheckpoint::decode(bytes, Some(identity))?;
         let identity = &PartitionIdentity { generation: checkpoint.generation, ..*identity };
@@ -140,15 +142,15 @@ impl LogSurvey {
             }
             Err(error) => return Err(error),
         };
-        let mut survey = LogSurvey::new(context, identity, checkpoint, epochs, producers);
-        survey.look().await?;
-        if !survey.needs_checkpoint() {
+        let mut inspection = LogInspection::new(context, identity, checkpoint, epochs, producers);
+        inspection.look().await?;
+        if !inspection.needs_checkpoint() {
             // Judged as a start would.
             let config = SegmentConfig::default();
             let opened = PartitionLog::open(context, *identity, config, bytes, &[]).await;
-            survey.refusal = opened.err().map(|refusal| refusal.to_string());
+            inspection.refusal = opened.err().map(|refusal| refusal.to_string());
         }
-        Ok(survey)
+        Ok(inspection)
     }
 
     /// Of a partition whose checkpoint is lost: what its segments tell is taken for one, which passes
@@ -157,8 +159,8 @@ impl LogSurvey {
         context: &Rc<LogContext>,
         identity: &PartitionIdentity,
         index: Index,
-    ) -> io::Result<LogSurvey> {
-        LogSurvey::guess(context, identity, index, Offset(0), "the checkpoint is lost").await
+    ) -> io::Result<LogInspection> {
+        LogInspection::guess(context, identity, index, Offset(0), "the checkpoint is lost").await
     }
 
     /// Of a partition that has never been flushed. Its first entry follows this one.
@@ -167,10 +169,10 @@ impl LogSurvey {
         identity: &PartitionIdentity,
         index: Index,
         flushed_term: Term,
-    ) -> LogSurvey {
+    ) -> LogInspection {
         let checkpoint =
             LogCheckpoint { flushed_term, ..without_segments(identity, index, Offset(0)) };
-        LogSurvey::new(context, identity, checkpoint, EpochList::new(), Ok(Vec::new()))
+        LogInspection::new(context, identity, checkpoint, EpochList::new(), Ok(Vec::new()))
     }
 
     async fn guess(
@@ -179,14 +181,14 @@ impl LogSurvey {
         index: Index,
         log_start: Offset,
         refusal: &str,
-    ) -> io::Result<LogSurvey> {
+    ) -> io::Result<LogInspection> {
         let (checkpoint, epochs) = (without_segments(identity, index, log_start), EpochList::new());
         let producers = Err(refusal.to_owned());
-        let mut survey = LogSurvey::new(context, identity, checkpoint, epochs, producers);
-        survey.guess_checkpoint().await?;
-        survey.look().await?;
-        survey.checkpoint.flushed_term = term_of(survey.epochs.last_epoch());
-        Ok(survey)
+        let mut inspection = LogInspection::new(context, identity, checkpoint, epochs, producers);
+        inspection.guess_checkpoint().await?;
+        inspection.look().await?;
+        inspection.checkpoint.flushed_term = term_of(inspection.epochs.last_epoch());
+        Ok(inspection)
     }
 
     /// Before anything is read. An error in `producers` says why the state that a checkpoint has beside the
@@ -197,8 +199,8 @@ impl LogSurvey {
         checkpoint: LogCheckpoint,
         epochs: EpochList,
         producers: Result<Vec<Bytes>, String>,
-    ) -> LogSurvey {
-        LogSurvey {
+    ) -> LogInspection {
+        LogInspection {
             context: Rc::clone(context),
             identity: *identity,
             checkpoint,
@@ -283,7 +285,7 @@ impl LogSurvey {
         (self.checkpoint.flushed_index, self.checkpoint.flushed_term)
     }
 
-    /// Whether [`LogSurvey::repair`] replaces files.
+    /// Whether [`LogInspection::repair`] replaces files.
     pub fn replaces_files(&self, close: bool) -> bool {
         let active = self.active.iter().filter(|_| close);
         self.corrupt.iter().chain(active).any(|segment| !segment.is_intact())
@@ -306,7 +308,7 @@ impl LogSurvey {
     }
 
     /// Makes the corrupt segments intact; `aside` is where files that are replaced get a second name.
-    /// With `close` the segment that was being written is closed, and [`LogSurvey::checkpoint`] must follow:
+    /// With `close` the segment that was being written is closed, and [`LogInspection::checkpoint`] must follow:
     /// without it the partition cannot be opened any more.
     pub async fn repair(&self, aside: Option<&Dir>, close: bool) -> io::Result<()> {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::documents::{Reassignment, ReassignmentProgress, Reassignments};
 use super::{json, parameters};
-use crate::shard::replicas::survey::{Condition, Survey};
+use crate::shard::replicas::replica_states::{Condition, ReplicaStates};
 use crate::shard::Broker;
 
 /// The most reassignments that the response lists. Waiting reassignments come first, and the totals include all reassignments.
@@ -35,10 +35,10 @@ async fn of(broker: &Broker, node: Option<NodeId>) -> Reassignments {
     let meant =
         partitions.filter(|it| it.reassignment.is_some() && node.is_none_or(|node| it.is_on(node)));
     let groups: Vec<_> = meant.map(|partition| partition.group).collect();
-    let survey = Survey::of(broker, &image, &groups).await;
+    let states = ReplicaStates::of(broker, &image, &groups).await;
     let found = groups.iter().filter_map(|group| image.partition_by_group(*group));
     let mut all: Vec<ReassignmentProgress> =
-        found.filter_map(|it| ReassignmentProgress::of(broker, &image, &survey, it)).collect();
+        found.filter_map(|it| ReassignmentProgress::of(broker, &image, &states, it)).collect();
     all.sort_by_key(|it| it.waits_for.is_none());
     Reassignments {
         partitions: all.len(),
@@ -53,7 +53,7 @@ impl ReassignmentProgress {
     fn of(
         broker: &Broker,
         image: &Image,
-        survey: &Survey,
+        states: &ReplicaStates,
         of: AddressedPartition<'_>,
     ) -> Option<ReassignmentProgress> {
         let (group, reassignment) = (of.partition.group, of.partition.reassignment.as_ref()?);
@@ -61,7 +61,7 @@ impl ReassignmentProgress {
             [&reassignment.from, &reassignment.to].map(|all| all.iter().map(|it| it.0).collect());
         let topic = of.topic.name.to_string();
         let plan = |bytes| Reassignment { topic, partition: of.number, from, to, bytes };
-        let Some((source, leader)) = survey.leader(group) else {
+        let Some((source, leader)) = states.leader(group) else {
             let advice = "a leader: start the nodes that have its replicas, or run `chronik-server partition recover`";
             let waits_for = Some(advice.to_owned());
             return Some(ReassignmentProgress { plan: plan(0), bytes_left: 0, waits_for });
@@ -69,8 +69,8 @@ impl ReassignmentProgress {
         let wanted = of.partition.wanted();
         let new = wanted.iter().filter(|it| !leader.live_voters.contains(&it.id)).map(|it| it.node);
         let lacks =
-            |node| leader.bytes.saturating_sub(survey.report(group, node).map_or(0, |it| it.bytes));
-        let obstacle = |node: NodeId| match survey.report(group, node) {
+            |node| leader.bytes.saturating_sub(states.report(group, node).map_or(0, |it| it.bytes));
+        let obstacle = |node: NodeId| match states.report(group, node) {
             _ if image.member(node).is_none() => {
                 Some(format!("a node with the id {node}: start one"))
             }
@@ -88,7 +88,7 @@ impl ReassignmentProgress {
         });
         // No replica is removed while those that stay are corrupt.
         let is_corrupt = |node: &NodeId| {
-            survey.report(group, *node).is_some_and(|it| it.condition != Condition::Intact)
+            states.report(group, *node).is_some_and(|it| it.condition != Condition::Intact)
         };
         let corrupt = wanted.iter().map(|it| it.node).filter(is_corrupt);
         let bytes_left = new.clone().map(lacks).sum();

@@ -30,7 +30,7 @@ use crate::cluster::placement::planner::{self, Facts, Goal, Load, Pace};
 use crate::cluster::placement::Budget;
 use crate::config::spare_replicas::{unmarking, SHOWN_REPLICAS};
 use crate::shard::nodes::view::{NodeView, Reason};
-use crate::shard::replicas::survey::Survey;
+use crate::shard::replicas::replica_states::ReplicaStates;
 use crate::shard::Broker;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -141,9 +141,9 @@ async fn confirm_factor(
 async fn measure(broker: &Broker, image: &Image) -> (BTreeMap<GroupId, Load>, Budget) {
     let groups: Vec<GroupId> =
         image.topics().flat_map(|it| &it.partitions).map(|it| it.group).collect();
-    let survey = Survey::of(broker, image, &groups).await;
-    let size = |group| Some((group, survey.leader(group)?.1.bytes));
-    let budget = Budget::of(broker, &survey, &groups);
+    let states = ReplicaStates::of(broker, image, &groups).await;
+    let size = |group| Some((group, states.leader(group)?.1.bytes));
+    let budget = Budget::of(broker, &states, &groups);
     let load = |(group, bytes)| (group, Load { bytes, ..Load::default() });
     (groups.into_iter().filter_map(size).map(load).collect(), budget)
 }

@@ -19,7 +19,7 @@ use crate::shard::health::{self, Problem};
 use crate::shard::leaders::{confirmation, hearsay, leader_moves, reach};
 use crate::shard::nodes::addresses;
 use crate::shard::replicas::producer_calls::{self, BATCHES, PRODUCERS};
-use crate::shard::replicas::{compaction, follower_reads, source, survey};
+use crate::shard::replicas::{compaction, follower_reads, replica_states, source};
 use crate::shard::rpc::RpcHandler;
 use crate::shard::Broker;
 
@@ -41,7 +41,7 @@ impl Feature for Core {
             outcomes::LEARN, Any, (group, description) => outcomes::learn(&broker, group, description).await;
             compaction::PROGRESS, Any, replica => compaction::respond(&broker, replica);
             RELEASE, Any, () => Some(Release::own());
-            survey::SURVEY, Any, groups => survey::respond(&broker, groups).await;
+            replica_states::REPLICA_STATES, Any, groups => replica_states::respond(&broker, groups).await;
             source::VERIFY, Any, replica => source::respond(&broker, replica);
             quorum::QUORUM, Meta, () => quorum::respond(&broker);
             hearsay::HEARSAY, Any, nodes => hearsay::respond(&broker, nodes);

@@ -20,7 +20,7 @@ use crate::shard::controller::COMMAND;
 
 /// What is left of a cluster on one of its nodes.
 #[derive(Debug)]
-pub struct Survey {
+pub struct NodeInspection {
     pub cluster_id: String,
     /// The other nodes, each with its Raft address.
     pub others: Vec<(NodeId, String)>,
@@ -34,7 +34,7 @@ pub struct Survey {
 
 impl Site {
     /// Finds out what would be left. Changes nothing.
-    pub fn survey_alone(&self) -> Result<Survey, RepairError> {
+    pub fn inspect_alone(&self) -> Result<NodeInspection, RepairError> {
         if self.mended.is_some() {
             return Err(unreadable(&"the other nodes are needed to restore it"));
         }
@@ -68,19 +68,19 @@ impl Site {
             }
         }
         let (cluster_id, others) = (image.cluster_id(), others.collect());
-        Ok(Survey { cluster_id, others, partitions, lost, partial, empty })
+        Ok(NodeInspection { cluster_id, others, partitions, lost, partial, empty })
     }
 
     /// Leaves only this node in the cluster. `options` are those of each shard's log.
     pub async fn stand_alone(
         &self,
-        survey: &Survey,
+        inspection: &NodeInspection,
         options: WalOptions,
     ) -> Result<(), RepairError> {
         let terms = self.logs.iter().flat_map(|log| log.replicas.values()).map(newest_term);
         // Clients may have seen later leaders on the other nodes, and ignore one with a lower epoch.
         let term = Term(terms.max().unwrap_or_default().0 + TERMS_SKIPPED);
-        let (node, empty) = (self.node, survey.empty.clone());
+        let (node, empty) = (self.node, inspection.empty.clone());
         let command = Command::KeepOnly { node, term, empty };
         let origin = Origin::Setting("force_bootstrap");
         let entries = Entries::begin(&origin, &command, &self.metadata.image);

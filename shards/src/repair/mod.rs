@@ -1,8 +1,8 @@
 //! The way out when corruption has taken partitions offline: finds what is left of them, and makes them
 //! whole again without what is lost.
 //!
-//! For a stopped broker, whose data directory the caller has locked. [`Site::open`] and [`Site::survey`]
-//! read and change nothing; [`Site::repair`] does what the survey says. A partition with several
+//! For a stopped broker, whose data directory the caller has locked. [`Site::open`] and [`Site::inspect`]
+//! read and change nothing; [`Site::repair`] does what the inspection says. A partition with several
 //! voters is not repaired: its other replicas have the records. On one shard, for the logs of all.
 
 mod alone;
@@ -30,7 +30,7 @@ use crate::shard::controller::offline::{self, Metadata, OfflineError};
 use crate::shard::replicas::storage;
 
 pub use self::metadata::MendedMetadata;
-pub use alone::Survey;
+pub use alone::NodeInspection;
 pub use partition::{CorruptPartition, Loss, Plan, Remedy};
 pub use transactions::AbortedRecords;
 
@@ -75,8 +75,8 @@ pub struct Repaired {
 /// How far a long part of the work is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Partitions that a survey has looked at.
-    pub surveyed: usize,
+    /// Partitions that an inspection has looked at.
+    pub inspected: usize,
     pub partitions: usize,
     /// Read from segments since the site was opened.
     pub read_bytes: u64,
@@ -94,7 +94,7 @@ pub struct Site {
     /// The metadata is corrupt, and this is what is left of it.
     mended: Option<MendedMetadata>,
     context: Rc<LogContext>,
-    surveyed: Cell<usize>,
+    inspected: Cell<usize>,
 }
 
 impl Site {
@@ -139,7 +139,7 @@ impl Site {
             }
         }
         let context = LogContext::stopped(shard, topics);
-        let (shard, surveyed) = (shard.clone(), Cell::default());
+        let (shard, inspected) = (shard.clone(), Cell::default());
         Ok(Some(Site {
             shard,
             directories,
@@ -149,7 +149,7 @@ impl Site {
             metadata,
             mended,
             context,
-            surveyed,
+            inspected,
         }))
     }
 
@@ -197,24 +197,24 @@ impl Site {
 
     /// Finds the partitions of this node that are corrupt, by topic and number. Reads all that they
     /// have.
-    pub async fn survey(&self) -> Result<Vec<CorruptPartition>, RepairError> {
+    pub async fn inspect(&self) -> Result<Vec<CorruptPartition>, RepairError> {
         let mut corrupt = Vec::new();
         let image: Arc<Image> = self.metadata.image.clone();
-        self.surveyed.set(0);
+        self.inspected.set(0);
         for topic in image.topics() {
             for number in 0..topic.partitions.len() {
                 corrupt.extend(self.look_at(topic, number).await?);
-                self.surveyed.set(self.surveyed.get() + 1);
+                self.inspected.set(self.inspected.get() + 1);
             }
         }
         Ok(corrupt)
     }
 
-    /// For whoever waits for [`Site::survey`] or [`Site::repair`].
+    /// For whoever waits for [`Site::inspect`] or [`Site::repair`].
     pub fn progress(&self) -> Progress {
         let topics = self.metadata.image.topics();
         Progress {
-            surveyed: self.surveyed.get(),
+            inspected: self.inspected.get(),
             partitions: topics.map(|topic| topic.partitions.len()).sum(),
             read_bytes: self.context.stats().read_disk_bytes,
         }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coordinators::TERMS_SKIPPED;
 use log::repair::{
-    is_placeholder, placeholder, read_staged, read_unsealed, term_of, unsealed_batches, LogSurvey,
-    UnsealedBatch, RESERVED_OFFSETS,
+    is_placeholder, placeholder, read_staged, read_unsealed, term_of, unsealed_batches,
+    LogInspection, UnsealedBatch, RESERVED_OFFSETS,
 };
 use log::{LogContext, Offset, PartitionIdentity, PartitionLog, SegmentConfig};
 use net::batch::BatchHeader;
@@ -70,7 +70,7 @@ pub enum Remedy {
 /// What a repair does.
 pub struct Plan {
     identity: PartitionIdentity,
-    pub(super) segments: Option<LogSurvey>,
+    pub(super) segments: Option<LogInspection>,
     /// Nothing but closed segments is corrupt.
     only_closed: bool,
     /// Only segments are corrupt, so the log of entries stays what other replicas know it to be.
@@ -125,7 +125,7 @@ enum Place {
 struct Findings {
     identity: PartitionIdentity,
     faults: Vec<String>,
-    segments: Option<LogSurvey>,
+    segments: Option<LogInspection>,
     base: Base,
     head: Bytes,
     entries: Vec<Entry>,
@@ -141,7 +141,7 @@ struct Findings {
 impl Findings {
     /// Restarts the replica after the last batch in its segments. That is done only to a partition with one
     /// replica, so this one is the voter.
-    fn without_checkpoint(segments: LogSurvey) -> Findings {
+    fn without_checkpoint(segments: LogInspection) -> Findings {
         let ((index, term), identity) = (segments.flushed(), segments.identity());
         let voter = identity.owner.replica;
         let head = raft::RaftHead {
@@ -284,7 +284,7 @@ impl Site {
                 self.read_checkpoint(identity, (*index, *term), body, above).await?
             }
             None => Ok(Findings::without_checkpoint(
-                LogSurvey::without_checkpoint(&self.context, &identity, above).await?,
+                LogInspection::without_checkpoint(&self.context, &identity, above).await?,
             )),
         };
         let mut found = match found {
@@ -328,7 +328,7 @@ impl Site {
             Ok((_, app)) => app,
             Err(error) => return Ok(Err(error.to_string())),
         };
-        match LogSurvey::if_outdated(&self.context, &identity, &app, above.max(index)).await {
+        match LogInspection::if_outdated(&self.context, &identity, &app, above.max(index)).await {
             Ok(None) => {}
             Ok(Some(segments)) => return Ok(Ok(Findings::without_checkpoint(segments))),
             Err(log::OpenError::Io(error)) => return Err(error.into()),
@@ -336,16 +336,16 @@ impl Site {
         }
         let segments = match app.is_empty() {
             true => None,
-            false => match LogSurvey::take(&self.context, &identity, &app).await {
-                Ok(survey) => Some(survey),
+            false => match LogInspection::take(&self.context, &identity, &app).await {
+                Ok(inspection) => Some(inspection),
                 Err(log::OpenError::Io(error)) => return Err(error.into()),
                 Err(error) => return Ok(Err(error.to_string())),
             },
         };
         let offset = segments.as_ref().map_or(0, |segments| segments.offsets().end.0);
         Ok(Ok(Findings {
-            identity: segments.as_ref().map_or(identity, LogSurvey::identity),
-            faults: segments.as_ref().map(LogSurvey::faults).unwrap_or_default(),
+            identity: segments.as_ref().map_or(identity, LogInspection::identity),
+            faults: segments.as_ref().map(LogInspection::faults).unwrap_or_default(),
             segments,
             base: Base { index, term, offset },
             head: body.slice(..body.len() - app.len()),
@@ -498,7 +498,7 @@ impl Site {
         wal: &Wal,
     ) -> Result<Vec<AbortedRecords>, RepairError> {
         let Base { index, term, .. } = plan.base;
-        let new_log = LogSurvey::of_new_log(&self.context, &plan.identity, index, term);
+        let new_log = LogInspection::of_new_log(&self.context, &plan.identity, index, term);
         let segments = plan.segments.as_ref().unwrap_or(&new_log);
         let producers = self.new_producers(segments, &plan.log, wal).await?;
         let app = match &producers {
@@ -612,13 +612,13 @@ impl Site {
 }
 
 /// Placeholders are not the entries that were there, so a checkpoint must say that none is read back from them.
-fn must_close(segments: &LogSurvey) -> bool {
+fn must_close(segments: &LogInspection) -> bool {
     segments.needs_checkpoint() || !segments.lost().is_empty()
 }
 
-fn loss(segments: Option<&LogSurvey>, mended: &Mended) -> Loss {
+fn loss(segments: Option<&LogInspection>, mended: &Mended) -> Loss {
     let start = segments.map_or(0, |segments| segments.offsets().start.0);
-    let lost = segments.map(LogSurvey::lost).unwrap_or_default();
+    let lost = segments.map(LogInspection::lost).unwrap_or_default();
     let lost = lost.into_iter().map(|lost| lost.start.0..lost.end.0);
     let mut all: Vec<Range<i64>> = Vec::new();
     for lost in lost.chain(mended.lost.iter().cloned()) {
@@ -651,7 +651,7 @@ fn control_of(entry: &RecoveredEntry) -> Option<Control> {
 }
 
 /// Whether the checkpoint or an entry says that batches were validated. Otherwise the format level may lack that record.
-fn records_validation(segments: Option<&LogSurvey>, entries: &[RecoveredEntry]) -> bool {
+fn records_validation(segments: Option<&LogInspection>, entries: &[RecoveredEntry]) -> bool {
     let stored = segments.and_then(|it| ProducerStates::restore(it.producers()?).ok());
     stored.is_some_and(|states| states.validated_from().is_some())
         || entries.iter().any(|it| matches!(control_of(it), Some(Control::ValidatedFrom(Some(_)))))

@@ -3,7 +3,7 @@
 //!
 //! Runs when the segments are intact and the log has all its entries again. Reads only.
 
-use log::repair::LogSurvey;
+use log::repair::LogInspection;
 use log::PartitionIdentity;
 use wal::{Index, Wal};
 
@@ -60,7 +60,7 @@ impl Site {
     /// None if those of the checkpoint can stay. No entry of `log` may be staged any more.
     pub(super) async fn new_producers(
         &self,
-        segments: &LogSurvey,
+        segments: &LogInspection,
         log: &MendedLog,
         wal: &Wal,
     ) -> Result<Option<NewProducers>, RepairError> {

@@ -546,7 +546,7 @@ async fn stand_alone(shard: &Shard, options: &Options) {
     let data = shard.open_dir(&options.data_dir).await.expect("a folder");
     let remains =
         bootstrap::Remains::read(shard, &(&data).into()).await.expect("the data of a member");
-    if remains.survey.others.is_empty() {
+    if remains.inspection.others.is_empty() {
         return;
     }
     let own = options.cluster.as_ref().map(|cluster| &cluster.peers).expect("a member");

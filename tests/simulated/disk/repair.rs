@@ -74,7 +74,7 @@ async fn attempt(shard: &Shard) -> Outcome {
     let data = shard.open_dir("/data").await.map_err(|error| text(&error))?;
     let site = Site::open(shard, (&data).into(), NodeId(1)).await.map_err(|error| text(&error))?;
     let Some(site) = site else { return Ok(Vec::new()) };
-    let corrupted = site.survey().await.map_err(|error| text(&error))?;
+    let corrupted = site.inspect().await.map_err(|error| text(&error))?;
     let options = author::broker_options().wal_options(site.shards(), Flush::Fdatasync);
     site.repair(&corrupted, options).await.map_err(|error| text(&error))?;
     Ok(corrupted.iter().map(Told::new).collect())

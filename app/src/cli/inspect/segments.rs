@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use rt::{Dir, Shard, ShardId};
 use shards::log::{
-    inspect_list, inspect_segment, inspect_state_files, KeptSurvey, LogCheckpoint,
+    inspect_list, inspect_segment, inspect_state_files, KeptTotals, LogCheckpoint,
     PartitionIdentity,
 };
 use wal::directories::Directories;
@@ -36,7 +36,7 @@ pub(crate) async fn read(
         }
     }
     let all_bytes = listed.iter().flat_map(|(.., places)| places).map(|it| it.bytes).sum();
-    let kept = KeptSurvey::default();
+    let kept = KeptTotals::default();
     let mut reader = Reader { checkpoints, kept, with_batches, view, all_bytes, done_bytes: 0 };
     let mut any = false;
     for (data, topics, places) in listed {
@@ -82,7 +82,7 @@ async fn list(topics: &Dir) -> Result<Vec<Place>, Failure> {
 
 struct Reader<'a> {
     checkpoints: Checkpoints,
-    kept: KeptSurvey,
+    kept: KeptTotals,
     with_batches: bool,
     view: &'a mut dyn View,
     all_bytes: u64,

@@ -96,7 +96,7 @@ impl Job {
                 .show("the data directory has no partitions yet\n", &Findings::default().json());
             return Ok(());
         };
-        let corrupt = watched(shard, &site, Step::Survey, site.survey()).await.map_err(failed)?;
+        let corrupt = watched(shard, &site, Step::Inspect, site.inspect()).await.map_err(failed)?;
         let metadata = site.corrupt_metadata();
         let mut findings = Findings { metadata, partitions: &corrupt, ..Findings::default() };
         self.format.preview(&findings.corruption());
@@ -150,7 +150,7 @@ impl Job {
 
 #[derive(Clone, Copy)]
 enum Step {
-    Survey,
+    Inspect,
     Repair,
 }
 
@@ -165,13 +165,13 @@ async fn watched<T>(shard: &Shard, site: &Site, step: Step, work: impl Future<Ou
 async fn show_progress(shard: &Shard, site: &Site, step: Step) -> Infallible {
     let mut meter = Meter::default();
     loop {
-        let Progress { surveyed, partitions, read_bytes } = site.progress();
+        let Progress { inspected, partitions, read_bytes } = site.progress();
         let read = bytes(read_bytes);
         let line = match step {
-            Step::Survey => {
+            Step::Inspect => {
                 let things = format!("partitions checked, {read} read");
-                progress::count(&things, surveyed as u64, partitions as u64);
-                format!("{surveyed} of {partitions} {things}")
+                progress::count(&things, inspected as u64, partitions as u64);
+                format!("{inspected} of {partitions} {things}")
             }
             Step::Repair => {
                 let line = format!("repairing, {read} read");

@@ -38,7 +38,7 @@ pub(crate) fn run(config: &Config) -> Result<(), Failure> {
         let directories =
             Directories::find(&shard, &data, &more).await.map_err(|error| failed(&error))?;
         let remains = Remains::read(&shard, &directories).await.map_err(|error| failed(&error))?;
-        if remains.survey.others.is_empty() {
+        if remains.inspection.others.is_empty() {
             tracing::warn!(
                 "force_bootstrap has no effect: this node is the only one of its cluster"
             );
@@ -73,7 +73,7 @@ async fn refuse_if_any_responds(
     remains: &Remains,
     listed: BTreeMap<i32, String>,
 ) -> Result<(), Failure> {
-    let known = remains.survey.others.iter().map(|(node, address)| (node.0, address.clone()));
+    let known = remains.inspection.others.iter().map(|(node, address)| (node.0, address.clone()));
     for (node, address) in known.chain(listed).filter(|(_, address)| !address.is_empty()) {
         let (host, port) = host_and_port(&address)?;
         // A name that does not resolve any more belongs to a machine that is gone.
@@ -92,27 +92,27 @@ async fn refuse_if_any_responds(
 }
 
 fn confirm(remains: &Remains, has_bucket: bool) -> Result<(), Failure> {
-    let survey = &remains.survey;
-    let nodes: Vec<String> = survey.others.iter().map(|(node, _)| node.to_string()).collect();
-    let id = &survey.cluster_id;
+    let inspection = &remains.inspection;
+    let nodes: Vec<String> = inspection.others.iter().map(|(node, _)| node.to_string()).collect();
+    let id = &inspection.cluster_id;
     let mut text = format!(
         "This node goes on alone, without node {}. Never start them with their data again: what only they \
          have is lost, also records that were acknowledged.\n",
         nodes.join(", node ")
     );
-    if !survey.lost.is_empty() {
-        let (lost, all) = (survey.lost.len(), survey.partitions);
+    if !inspection.lost.is_empty() {
+        let (lost, all) = (inspection.lost.len(), inspection.partitions);
         text +=
             &format!("This node has nothing of {lost} of {all} partitions, which begin anew:\n");
-        let named = survey.lost.iter().take(NAMED_MAX);
+        let named = inspection.lost.iter().take(NAMED_MAX);
         text.extend(named.map(|(topic, number)| format!("  {topic} {number}\n")));
         if lost > NAMED_MAX {
             text += &format!("  and {} more\n", lost - NAMED_MAX);
         }
     }
-    if !survey.partial.is_empty() {
+    if !inspection.partial.is_empty() {
         text += "It may lack records of these, which it was still being sent:\n";
-        let named = survey.partial.iter().take(NAMED_MAX);
+        let named = inspection.partial.iter().take(NAMED_MAX);
         text.extend(named.map(|(topic, number)| format!("  {topic} {number}\n")));
     }
     if has_bucket {

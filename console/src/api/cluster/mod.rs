@@ -19,7 +19,7 @@ use shards::{metadata, Broker};
 use super::Call;
 use crate::error::Result;
 use crate::http::reply::Reply;
-use crate::observe::survey::Survey;
+use crate::observe::snapshot::ClusterSnapshot;
 use crate::observe::traffic::{self, Point, INTERVAL_MS};
 use crate::Console;
 use problems::Problem;
@@ -30,45 +30,47 @@ const CLIENTS_MAX: usize = 10;
 
 pub(crate) async fn describe(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
-    let (console, survey) = (&call.console, Survey::of(&call.console).await);
-    let shared = survey.overview.or_else(console.shard(), SHARED_FOR, overview(console, &survey));
+    let (console, snapshot) = (&call.console, ClusterSnapshot::of(&call.console).await);
+    let shared =
+        snapshot.overview.or_else(console.shard(), SHARED_FOR, overview(console, &snapshot));
     let mut overview = Value::clone(&*shared.await);
     let (broker, host) = (&console.broker, call.host.as_deref());
-    overview["nodes"] = survey.image.brokers().map(|it| node(broker, &survey, it, host)).collect();
+    overview["nodes"] =
+        snapshot.image.brokers().map(|it| node(broker, &snapshot, it, host)).collect();
     Ok(Reply::json(&overview))
 }
 
-async fn overview(console: &Console, survey: &Survey) -> Value {
-    let (broker, image) = (&console.broker, &survey.image);
-    let reassignments = if survey.partitions.reassigning > 0 {
+async fn overview(console: &Console, snapshot: &ClusterSnapshot) -> Value {
+    let (broker, image) = (&console.broker, &snapshot.image);
+    let reassignments = if snapshot.partitions.reassigning > 0 {
         Reassignments::of(broker).await
     } else {
         Reassignments::default()
     };
     let backup = progress::backup(broker).await;
     let balancer = shards::balancer::status(broker.clone()).await;
-    let problems = problems::find(broker, survey, &reassignments, backup.as_ref()).await;
+    let problems = problems::find(broker, snapshot, &reassignments, backup.as_ref()).await;
     json!({
         "cluster_id": image.cluster_id(),
         "controller_id": shards::http::controller(broker).map(|node| node.0),
         "format_level": image.format_level(),
         "health": problems.first().map_or("healthy", |worst| worst.severity),
-        "summary": summary(survey, &problems),
+        "summary": summary(snapshot, &problems),
         "problems": problems,
-        "topics": survey.topics.iter().filter(|it| !it.topic.is_internal()).count(),
-        "partitions": survey.partitions.all,
-        "without_leader": survey.partitions.without_leader,
-        "under_replicated": survey.partitions.under_replicated,
-        "groups": survey.reports.by_node.values().map(|it| it.groups.len()).sum::<usize>(),
+        "topics": snapshot.topics.iter().filter(|it| !it.topic.is_internal()).count(),
+        "partitions": snapshot.partitions.all,
+        "without_leader": snapshot.partitions.without_leader,
+        "under_replicated": snapshot.partitions.under_replicated,
+        "groups": snapshot.reports.by_node.values().map(|it| it.groups.len()).sum::<usize>(),
         "moves": progress::reassignments(&reassignments),
         "balancer": balancer,
         "backup": backup,
-        "notes": survey.reports.notes(),
+        "notes": snapshot.reports.notes(),
     })
 }
 
-fn summary(survey: &Survey, problems: &[Problem]) -> String {
-    match (problems, survey.nodes.len()) {
+fn summary(snapshot: &ClusterSnapshot, problems: &[Problem]) -> String {
+    match (problems, snapshot.nodes.len()) {
         ([], 1) => "The broker is healthy, and serves all its partitions.".into(),
         ([], nodes) => format!("The cluster is healthy: all {nodes} nodes are up and in sync."),
         ([only], _) => only.text.clone(),
@@ -82,12 +84,17 @@ fn summary(survey: &Survey, problems: &[Problem]) -> String {
     }
 }
 
-fn node(broker: &Broker, survey: &Survey, node: &metadata::Broker, host: Option<&str>) -> Value {
-    let (row, report) = (&survey.nodes[&node.id], survey.reports.by_node.get(&node.id));
+fn node(
+    broker: &Broker,
+    snapshot: &ClusterSnapshot,
+    node: &metadata::Broker,
+    host: Option<&str>,
+) -> Value {
+    let (row, report) = (&snapshot.nodes[&node.id], snapshot.reports.by_node.get(&node.id));
     let state = match row.is_alive {
-        _ if survey.image.stands_by(node.id) && row.replicas == 0 => "standby",
+        _ if snapshot.image.stands_by(node.id) && row.replicas == 0 => "standby",
         false => "down",
-        true if survey.image.is_decommissioning(node.id) => "leaving",
+        true if snapshot.image.is_decommissioning(node.id) => "leaving",
         true if !row.behind.is_empty() => "lagging",
         true => "up",
     };
@@ -97,7 +104,7 @@ fn node(broker: &Broker, survey: &Survey, node: &metadata::Broker, host: Option<
         "address": shards::http::address(broker, node, host),
         "rack": node.rack,
         "state": state,
-        "maintenance": survey.image.stops().maintenance.contains(&node.id),
+        "maintenance": snapshot.image.stops().maintenance.contains(&node.id),
         "version": report.map(|it| &it.version),
         "leaders": row.leaders,
         "replicas": row.replicas,

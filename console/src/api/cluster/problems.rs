@@ -16,7 +16,7 @@ use shards::Broker;
 use super::progress::Backup;
 use crate::api::transactions::is_overdue;
 use crate::observe::report::Report;
-use crate::observe::survey::Survey;
+use crate::observe::snapshot::ClusterSnapshot;
 
 const FREE_SHARE_MIN: f64 = 0.05;
 const LOAD_MAX: f64 = 0.9;
@@ -36,42 +36,42 @@ struct Problems(Vec<Problem>);
 /// The critical ones come first, and causes before their effects.
 pub(crate) async fn find(
     broker: &Broker,
-    survey: &Survey,
+    snapshot: &ClusterSnapshot,
     reassignments: &Reassignments,
     backup: Option<&Backup>,
 ) -> Vec<Problem> {
     let found = Health::of(broker).await.with_peers(broker).await;
-    let mut all = Problems(found.iter().map(|it| Problem::of(it, survey)).collect());
-    all.of_members(survey);
-    for (node, report) in &survey.reports.by_node {
-        all.of_disk(survey, *node, report);
+    let mut all = Problems(found.iter().map(|it| Problem::of(it, snapshot)).collect());
+    all.of_members(snapshot);
+    for (node, report) in &snapshot.reports.by_node {
+        all.of_disk(snapshot, *node, report);
         all.of_load(*node, report);
     }
-    all.of_partitions(survey, reassignments);
+    all.of_partitions(snapshot, reassignments);
     if found.iter().all(|it| !["backup", "awaiting_restore"].contains(&it.kind.as_str())) {
         backup.into_iter().for_each(|backup| all.of_backup(backup));
     }
-    all.of_settings(broker, survey);
+    all.of_settings(broker, snapshot);
     all.0
 }
 
 impl Problem {
-    fn of(problem: &health::Problem, survey: &Survey) -> Problem {
+    fn of(problem: &health::Problem, snapshot: &ClusterSnapshot) -> Problem {
         let mut letters = problem.text.chars();
         let first = letters.next().map(|first| first.to_ascii_uppercase());
         let text = first.into_iter().chain(letters).chain(['.']).collect();
         let full = problem.node.filter(|_| problem.kind == "disk_full");
-        let largest = full.map(|node| largest_topic(survey, node)).unwrap_or_default();
+        let largest = full.map(|node| largest_topic(snapshot, node)).unwrap_or_default();
         let (remedy, node_id) = (largest + &problem.remedy, problem.node.map(|node| node.0));
         Problem { severity: problem.severity.name(), text, remedy, node_id }
     }
 }
 
 /// A sentence that names it, or nothing.
-fn largest_topic(survey: &Survey, node: NodeId) -> String {
-    let topics = survey.reports.by_node.get(&node).into_iter().flat_map(|report| &report.topics);
+fn largest_topic(snapshot: &ClusterSnapshot, node: NodeId) -> String {
+    let topics = snapshot.reports.by_node.get(&node).into_iter().flat_map(|report| &report.topics);
     let largest = topics.max_by_key(|it| it.disk_bytes);
-    let largest = largest.and_then(|it| survey.image.partition_by_group(GroupId(it.key)));
+    let largest = largest.and_then(|it| snapshot.image.partition_by_group(GroupId(it.key)));
     largest.map(|it| format!("Its largest topic is `{}`. ", it.topic.name)).unwrap_or_default()
 }
 
@@ -81,8 +81,8 @@ impl Problems {
         self.0.push(Problem { severity: "warning", text, remedy, node_id });
     }
 
-    fn of_members(&mut self, survey: &Survey) {
-        for (node, row) in survey.nodes.iter().filter(|(_, row)| row.is_alive) {
+    fn of_members(&mut self, snapshot: &ClusterSnapshot) {
+        for (node, row) in snapshot.nodes.iter().filter(|(_, row)| row.is_alive) {
             if !row.behind.is_empty() {
                 let text = format!(
                     "Node {node} lags, with {} out of sync.",
@@ -93,7 +93,7 @@ impl Problems {
                               disk or network: run `chronik-server doctor` there.";
                 self.warning(Some(*node), text, remedy);
             }
-            if let Some(error) = survey.reports.failures.get(node) {
+            if let Some(error) = snapshot.reports.failures.get(node) {
                 let remedy = "Read its `/health` and its log. All nodes should run the same \
                               release, with `console = true`.";
                 self.warning(Some(*node), error.message.clone(), remedy);
@@ -101,11 +101,11 @@ impl Problems {
         }
     }
 
-    fn of_disk(&mut self, survey: &Survey, node: NodeId, report: &Report) {
+    fn of_disk(&mut self, snapshot: &ClusterSnapshot, node: NodeId, report: &Report) {
         let space = report.disk_available_bytes.zip(report.disk_size_bytes);
         let is_low = space.is_some_and(|(free, all)| (free as f64) < FREE_SHARE_MIN * all as f64);
         if is_low && !report.is_disk_full {
-            let remedy = largest_topic(survey, node)
+            let remedy = largest_topic(snapshot, node)
                 + "Enlarge the disk, or reassign partitions. Failing that, shorten retention.";
             self.warning(Some(node), format!("The disk of node {node} is almost full."), &remedy);
         }
@@ -132,7 +132,7 @@ impl Problems {
         }
     }
 
-    fn of_partitions(&mut self, survey: &Survey, reassignments: &Reassignments) {
+    fn of_partitions(&mut self, snapshot: &ClusterSnapshot, reassignments: &Reassignments) {
         if let Some(obstacle) = reassignments.moves.first().and_then(|it| it.waits_for.as_ref()) {
             self.warning(
                 None,
@@ -141,8 +141,8 @@ impl Problems {
             );
         }
         let overdue =
-            survey.reports.old_transactions().filter(|it| is_overdue(it.age_ms, it.timeout_ms));
-        if let count @ 1.. = overdue.count() + survey.orphans.len() {
+            snapshot.reports.old_transactions().filter(|it| is_overdue(it.age_ms, it.timeout_ms));
+        if let count @ 1.. = overdue.count() + snapshot.orphans.len() {
             let text = format!("Consumers wait for {}.", counted(count, "hanging transaction"));
             self.warning(None, text, "The page Transactions says how to end each one.");
         }
@@ -164,19 +164,19 @@ impl Problems {
         }
     }
 
-    fn of_settings(&mut self, broker: &Broker, survey: &Survey) {
-        if BTreeSet::from_iter(survey.reports.by_node.values().map(|it| &it.version)).len() > 1 {
+    fn of_settings(&mut self, broker: &Broker, snapshot: &ClusterSnapshot) {
+        if BTreeSet::from_iter(snapshot.reports.by_node.values().map(|it| &it.version)).len() > 1 {
             let text = "The nodes run different versions.".into();
             self.warning(None, text, "Complete the upgrade, node by node.");
         }
-        if survey.nodes.len() > 1 && broker.options().security.is_distrusted() {
+        if snapshot.nodes.len() > 1 && broker.options().security.is_distrusted() {
             let text = "The Raft port is not protected, so this console cannot use the records \
                         and groups of other nodes.";
             let remedy = "Give all nodes `raft.ssl_keystore_location`, or \
                           `raft.trusted_network = true` behind a firewall.";
             self.warning(None, text.into(), remedy);
         }
-        for warning in shards::http::warnings(broker, &survey.image) {
+        for warning in shards::http::warnings(broker, &snapshot.image) {
             let text = format!("A setting does not fit the cluster: {warning}.");
             self.warning(None, text, "Change it, and check with `chronik-server cluster status`.");
         }

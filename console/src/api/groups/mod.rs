@@ -21,17 +21,17 @@ use crate::error::{Error, Result};
 use crate::http::reply::Reply;
 use crate::nodes;
 use crate::observe::groups::{total, AboutGroup, Summary, TopicLag};
-use crate::observe::survey::Survey;
+use crate::observe::snapshot::ClusterSnapshot;
 
 const TOPICS_SHOWN_MAX: usize = 10;
 
 pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (paging, topic) = (Paging::of(&call.query)?, call.query.text("topic"));
     let order = call.query.choice("sort", &["name", "lag_records", "lag_seconds", "members"])?;
-    let survey = Survey::of(&call.console).await;
+    let snapshot = ClusterSnapshot::of(&call.console).await;
     let mut yielder = Yielder::in_background(call.console.shard());
-    let (mut rows, mut notes) = (Vec::new(), survey.reports.notes());
-    for (node, report) in &survey.reports.by_node {
+    let (mut rows, mut notes) = (Vec::new(), snapshot.reports.notes());
+    for (node, report) in &snapshot.reports.by_node {
         notes.extend_from_slice(&report.group_notes);
         for group in &report.groups {
             yielder.step().await;
@@ -52,7 +52,7 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
             rows.push(((Reverse(weight), &group.id, node), (*node, group)));
         }
     }
-    if survey.topic(OFFSETS_TOPIC).is_some_and(|it| it.partitions.without_leader > 0) {
+    if snapshot.topic(OFFSETS_TOPIC).is_some_and(|it| it.partitions.without_leader > 0) {
         notes.push("Some groups may be missing, because they have no coordinator now.".into());
     }
     Ok(page(rows.len(), paging.sorted(rows).map(|(node, it)| summary(&call, node, it)), notes))

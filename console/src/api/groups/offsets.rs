@@ -18,7 +18,7 @@ use crate::error::Result;
 use crate::http::reply::Reply;
 use crate::observe::groups::about;
 use crate::observe::positions::{self, Asked, PAGE_TIMEOUT};
-use crate::observe::survey::missing;
+use crate::observe::snapshot::missing;
 
 pub(crate) async fn committed(call: &Call, group: &str) -> Result<Committed> {
     let node = super::or_empty(super::coordinator(call, ApiKey::OffsetFetch, group).map(Some))?;

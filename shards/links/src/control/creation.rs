@@ -6,7 +6,7 @@ use net::text::counted;
 use shards::metadata::{Image, Link, LinkStep, Mirror, Stage, LINKED_PRODUCER_IDS};
 use shards::Broker;
 
-use super::survey::Survey;
+use super::preflight::Preflight;
 use super::{acls, submit, topics, Selection};
 use crate::documents::{Plan, Skipped};
 use crate::http::{LinkRequest, Refusal};
@@ -56,14 +56,14 @@ pub(super) async fn create(broker: &Broker, request: &LinkRequest) -> Result<Pla
         syncs_acls,
         ..Plan::default()
     };
-    let survey = Survey { broker, source: &source, name, link: &link, described: &described };
-    plan.warnings.extend(check_acls(&survey, syncs_acls).await.map_err(never)?);
+    let preflight = Preflight { broker, source: &source, name, link: &link, described: &described };
+    plan.warnings.extend(check_acls(&preflight, syncs_acls).await.map_err(never)?);
     if syncs_acls && broker.options().security.allows_without_acl {
         let warning = "everyone may use a mirror without ACLs here: unless the source has \
                        allow.everyone.if.no.acl.found too, switch it off";
         plan.warnings.push(warning.to_owned());
     }
-    survey.complete(&mut plan, &configs).await;
+    preflight.complete(&mut plan, &configs).await;
     if !is_dry {
         store(broker, (name, link), &adopted, syncs_acls).await.map_err(|why| (503, why))?;
     }
@@ -91,8 +91,8 @@ async fn store(
 }
 
 /// Returns warnings.
-async fn check_acls(survey: &Survey<'_>, syncs: bool) -> Result<Vec<String>, String> {
-    let Survey { broker, source, name, described, .. } = *survey;
+async fn check_acls(preflight: &Preflight<'_>, syncs: bool) -> Result<Vec<String>, String> {
+    let Preflight { broker, source, name, described, .. } = *preflight;
     let image = broker.image();
     let syncing = image.links().by_name.keys().find(|it| acls::are_synced(&image, it));
     match (syncing, syncs) {

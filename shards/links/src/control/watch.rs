@@ -9,7 +9,7 @@ use admin::offsets::LATEST;
 use shards::metadata::{Image, Link, LinkStep, Mirror, Stage};
 use shards::Broker;
 
-use super::survey::Survey;
+use super::preflight::Preflight;
 use super::{
     acls, conflicts, groups, losses, promotion, reports_of, submit, tombstones_kept_ms, topics,
     Ends, View, PAUSE,
@@ -80,7 +80,7 @@ async fn pass(broker: &Broker, source: &Source, view: &View, link: &Link) -> Res
     }
     let mut seen = view.seen.borrow_mut();
     seen.warnings =
-        Survey { broker, source, name: &view.name, link, described: &described }.left_behind();
+        Preflight { broker, source, name: &view.name, link, described: &described }.left_behind();
     seen.described = Some(described);
     copied.and(followed).and(stored)
 }

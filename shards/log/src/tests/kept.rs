@@ -8,7 +8,7 @@ use rt::sim::{CrashKind, DiskFaults, Simulation};
 use rt::Mutation;
 
 use super::*;
-use crate::repair::LogSurvey;
+use crate::repair::LogInspection;
 use crate::store::holes::holes_name;
 
 /// Gives the fake WAL a real file. Every seventh one has been recycled.
@@ -167,10 +167,12 @@ fn a_lost_link_or_table_is_corruption_and_a_repair_saves_the_other_batches() {
             let checkpoint = durable.checkpoints.borrow()[&identity(0).owner].bytes.clone();
             let stopped =
                 async || Bench::start(shard.clone(), durable.clone(), LogOptions::default()).await;
-            let survey = async || {
-                LogSurvey::take(&stopped().await.context, &identity(0), &checkpoint).await.unwrap()
+            let inspect = async || {
+                LogInspection::take(&stopped().await.context, &identity(0), &checkpoint)
+                    .await
+                    .unwrap()
             };
-            let found = survey().await;
+            let found = inspect().await;
             let offsets = |it: &crate::store::spans::Span| {
                 13 + it.positions.start as i64 / 3_061..=13 + (it.positions.end as i64 - 1) / 3_061
             };
@@ -183,7 +185,7 @@ fn a_lost_link_or_table_is_corruption_and_a_repair_saves_the_other_batches() {
             let aside = shard.create_dir("/data/damaged").await.unwrap();
             found.repair(Some(&aside), false).await.unwrap();
             assert!(aside.exists(&holes_name(Offset(13))).await.unwrap());
-            assert_eq!(survey().await.faults(), [""; 0]);
+            assert_eq!(inspect().await.faults(), [""; 0]);
             let repaired = stopped().await.open(0, small_segments()).await;
             repaired.check_from(Offset(expected.last().unwrap() + 1), 10_000).await.unwrap();
         });

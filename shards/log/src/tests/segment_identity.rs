@@ -7,7 +7,7 @@ use rt::sim::{CrashKind, NodeId, SimOptions, Simulation};
 
 use super::disk_corruption::corruption_of;
 use super::*;
-use crate::repair::LogSurvey;
+use crate::repair::LogInspection;
 
 /// The first two have batches of the same length, the third has shorter ones; all have as many.
 const PAYLOADS: [(i32, usize); 3] = [(0, 1_500), (1, 1_500), (2, 1_480)];
@@ -271,8 +271,8 @@ fn a_repair_keeps_only_what_is_left_of_its_own_segment() {
             for (number, kept) in [(0, 0), (1, 20)] {
                 let identity = identity(number);
                 let checkpoint = bench.durable.checkpoints.borrow()[&identity.owner].bytes.clone();
-                let survey = LogSurvey::take(&bench.context, &identity, &checkpoint).await;
-                let lost = survey.expect("it can be read").lost();
+                let inspection = LogInspection::take(&bench.context, &identity, &checkpoint).await;
+                let lost = inspection.expect("it can be read").lost();
                 assert_eq!(lost.last().map(|lost| lost.start), Some(Offset(base + kept)));
             }
         });

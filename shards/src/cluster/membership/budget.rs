@@ -11,7 +11,7 @@ use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use super::decommissioning::partitions_on;
 use crate::cluster::placement::Budget;
 use crate::shard::disks::headroom::{self, Headroom};
-use crate::shard::replicas::survey::Survey;
+use crate::shard::replicas::replica_states::ReplicaStates;
 use crate::shard::Broker;
 
 /// Between two attempts to place the replicas of a node, while there is no space for them.
@@ -32,11 +32,11 @@ impl Budget {
         let image = broker.image();
         groups.retain(|group| !image.tally().reassigning.contains(group));
         groups.extend(&image.tally().reassigning);
-        Budget::of(broker, &Survey::of(broker, &image, &groups).await, &groups)
+        Budget::of(broker, &ReplicaStates::of(broker, &image, &groups).await, &groups)
     }
 
-    /// `survey` has asked for `groups`, which include all that are being reassigned.
-    pub(crate) fn of(broker: &Broker, survey: &Survey, groups: &[GroupId]) -> Budget {
+    /// `states` covers `groups`, which include all that are being reassigned.
+    pub(crate) fn of(broker: &Broker, states: &ReplicaStates, groups: &[GroupId]) -> Budget {
         let (image, nodes, now) = (broker.image(), broker.nodes(), broker.shard().now());
         let headroom = |node| match nodes.headrooms().is_backing_off(node, now) {
             true => Some((node, Headroom::NONE)),
@@ -44,7 +44,7 @@ impl Budget {
         };
         let mut headrooms: BTreeMap<_, _> =
             image.brokers().filter_map(|it| headroom(it.id)).collect();
-        for copy in copies(&image, survey) {
+        for copy in copies(&image, states) {
             headrooms
                 .entry(copy.node)
                 .and_modify(|headroom| *headroom = headroom.after(copy.missing_bytes));
@@ -53,23 +53,23 @@ impl Budget {
             let replicas = &image.partition_by_group(*group)?.partition.replicas;
             // Waiting does not help if no node can tell the size.
             let is_untold = !replicas.iter().any(|it| nodes.is_alive(it.node));
-            Some((*group, survey.bytes(*group).or(is_untold.then_some(0))?))
+            Some((*group, states.bytes(*group).or(is_untold.then_some(0))?))
         };
         Budget { headrooms, sizes: groups.iter().filter_map(size).collect() }
     }
 }
 
-/// The new replicas that have no vote yet, of the partitions whose size `survey` has.
-pub(super) fn copies<'a>(image: &'a Image, survey: &Survey) -> Vec<Incoming<'a>> {
+/// The new replicas that have no vote yet, of the partitions whose size `states` has.
+pub(super) fn copies<'a>(image: &'a Image, states: &ReplicaStates) -> Vec<Incoming<'a>> {
     let mut copies = Vec::new();
     for found in
         image.tally().reassigning.iter().filter_map(|group| image.partition_by_group(*group))
     {
         let (partition, group) = (found.partition, found.partition.group);
-        let Some(bytes) = survey.bytes(group) else { continue };
+        let Some(bytes) = states.bytes(group) else { continue };
         let new = partition.wanted().into_iter().filter(|it| partition.is_new(*it));
-        for node in new.map(|it| it.node).filter(|it| survey.voters(group).all(|v| v.0 != *it)) {
-            let copied_bytes = survey.report(group, node).map_or(0, |report| report.bytes);
+        for node in new.map(|it| it.node).filter(|it| states.voters(group).all(|v| v.0 != *it)) {
+            let copied_bytes = states.report(group, node).map_or(0, |report| report.bytes);
             let missing_bytes = bytes.saturating_sub(copied_bytes);
             copies.push(Incoming { partition, node, missing_bytes });
         }

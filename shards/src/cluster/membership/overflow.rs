@@ -15,7 +15,7 @@ use super::budget::{copies, Incoming, Reassignments};
 use super::pace::changes_nodes;
 use crate::shard::controller::submission;
 use crate::shard::disks::headroom::{Headroom, Margin};
-use crate::shard::replicas::survey::Survey;
+use crate::shard::replicas::replica_states::ReplicaStates;
 use crate::shard::Broker;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -32,8 +32,8 @@ pub(crate) async fn follow(broker: Broker) {
         if !super::decides(&broker) || !groups.iter().any(adds) {
             continue;
         }
-        let survey = Survey::of(&broker, &image, &groups).await;
-        let Some((node, reassignments)) = overflow(&broker, &image, &survey) else { continue };
+        let states = ReplicaStates::of(&broker, &image, &groups).await;
+        let Some((node, reassignments)) = overflow(&broker, &image, &states) else { continue };
         let count = counted(reassignments.len(), "reassignment");
         match submission::reassign(&broker, reassignments).await {
             Ok(_) => {
@@ -48,11 +48,15 @@ pub(crate) async fn follow(broker: Broker) {
     }
 }
 
-/// A node whose new replicas do not fit, and the assignments that relieve it. `surveyed` is the image of the survey.
-fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeId, Reassignments)> {
+/// A node whose new replicas do not fit, and the assignments that relieve it. `queried` is the image of `states`.
+fn overflow(
+    broker: &Broker,
+    queried: &Image,
+    states: &ReplicaStates,
+) -> Option<(NodeId, Reassignments)> {
     let (image, mut by_node) = (broker.image(), BTreeMap::<NodeId, Vec<Incoming<'_>>>::new());
-    for copy in copies(surveyed, survey) {
-        if copy.missing_bytes > 0 && survey.report(copy.partition.group, copy.node).is_some() {
+    for copy in copies(queried, states) {
+        if copy.missing_bytes > 0 && states.report(copy.partition.group, copy.node).is_some() {
             by_node.entry(copy.node).or_default().push(copy);
         }
     }
@@ -60,7 +64,7 @@ fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeI
         let mut headroom = broker.nodes().headroom_of(node)?;
         // While there is space, the replicas that are leaving may be deleted in time.
         if headroom.keeps(Margin::Least) {
-            let leaving_bytes = leaving_bytes(surveyed, survey, node);
+            let leaving_bytes = leaving_bytes(queried, states, node);
             headroom = Headroom {
                 spare_bytes: headroom.spare_bytes.saturating_add(leaving_bytes),
                 ..headroom
@@ -73,7 +77,7 @@ fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeI
             if headroom.after(missing_bytes).keeps(Margin::Least) {
                 break;
             }
-            if let Some(nodes) = without(broker, &image, survey, &copy) {
+            if let Some(nodes) = without(broker, &image, states, &copy) {
                 missing_bytes -= copy.missing_bytes;
                 reassignments.push((copy.partition.group, nodes));
             }
@@ -83,29 +87,29 @@ fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeI
     })
 }
 
-fn leaving_bytes(image: &Image, survey: &Survey, node: NodeId) -> u64 {
+fn leaving_bytes(image: &Image, states: &ReplicaStates, node: NodeId) -> u64 {
     let reassigning =
         image.tally().reassigning.iter().filter_map(|group| image.partition_by_group(*group));
     let leaving = reassigning.filter(|it| !it.partition.wanted_nodes().contains(&node));
-    leaving.filter_map(|it| survey.report(it.partition.group, node)).map(|it| it.bytes).sum()
+    leaving.filter_map(|it| states.report(it.partition.group, node)).map(|it| it.bytes).sum()
 }
 
 /// The nodes of a partition without a new replica. None if that cannot be given up.
 fn without(
     broker: &Broker,
     image: &Image,
-    survey: &Survey,
+    states: &ReplicaStates,
     &Incoming { partition, node, .. }: &Incoming<'_>,
 ) -> Option<Assignment> {
     let (group, reassignment) = (partition.group, partition.reassignment.as_ref()?);
     let is_unchanged = image.partition_by_group(group)?.partition == partition;
     // Only a leader knows that the replica has no vote.
-    survey.leader(group).filter(|_| is_unchanged && image.ruler(group).is_none())?;
+    states.leader(group).filter(|_| is_unchanged && image.ruler(group).is_none())?;
     if reassignment.from.contains(&node) {
         return None;
     }
     // Another new replica that votes may have taken the place of a dead one, so it stays.
-    let has_new_voter = survey.voters(group).any(|(voter, _)| !reassignment.from.contains(&voter));
+    let has_new_voter = states.voters(group).any(|(voter, _)| !reassignment.from.contains(&voter));
     let can_stay = |old: &&NodeId| !reassignment.to.contains(old) && broker.nodes().is_alive(**old);
     let nodes: Assignment = match reassignment.from.iter().find(can_stay).filter(|_| has_new_voter)
     {

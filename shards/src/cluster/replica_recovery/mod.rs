@@ -1,6 +1,6 @@
 //! What the cluster does about replicas that are corrupt or lost: by itself, or when an operator accepts the loss.
 //!
-//! The metadata do not know which replicas are healthy, so every decision begins with a survey of them.
+//! The metadata do not know which replicas are healthy, so every decision begins with a query of their states.
 
 pub(crate) mod failed_reads;
 pub(crate) mod outcomes;

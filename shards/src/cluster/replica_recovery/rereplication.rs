@@ -15,8 +15,8 @@ use wal::GroupId;
 use super::unclean_recovery::{self, Stalled};
 use crate::shard::leaders::leader_moves::LeaderMove;
 use crate::shard::nodes::view::{NodeView, Reason, Service};
+use crate::shard::replicas::replica_states::{Condition, Report};
 use crate::shard::replicas::source;
-use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::replicas::{proof::Copies, set_aside};
 use crate::shard::Broker;
 
@@ -72,17 +72,17 @@ async fn rereplicate(
     group: GroupId,
     may_replace: bool,
 ) -> Result<bool, SubmitError> {
-    let (own, survey) = (broker.node_id(), &copies.latest);
-    let report = survey.report(group, own).filter(|report| report.condition != Condition::Intact);
+    let (own, states) = (broker.node_id(), &copies.latest);
+    let report = states.report(group, own).filter(|report| report.condition != Condition::Intact);
     let Some((found, report)) = image.partition_by_group(group).zip(report) else {
         return Ok(false);
     };
     let is_intact = |report: &Report| report.condition == Condition::Intact;
-    let is_source = async |node| match survey.report(group, node).filter(|it| is_intact(it)) {
+    let is_source = async |node| match states.report(group, node).filter(|it| is_intact(it)) {
         Some(report) => source::is_verified(broker, group, (node, report.replica)).await,
         None => false,
     };
-    let leader = survey.leader(group);
+    let leader = states.leader(group);
     let has_copies = has_copies(broker, copies, group, report);
     if leader.is_some_and(|(leader, _)| leader == own) {
         // While this replica has to stay, it must not become the leader again as the preferred one.
@@ -102,7 +102,7 @@ async fn rereplicate(
         let began = found.partition.reassignment_began();
         broker.submit(Command::RenewReplica { group, replica: report.replica, began }).await?;
     } else {
-        let Some(mut left) = Stalled::of(image, survey, group, Some(own)) else { return Ok(false) };
+        let Some(mut left) = Stalled::of(image, states, group, Some(own)) else { return Ok(false) };
         // During a reassignment, only the leader of two voters is known to have every acknowledged
         // record, and only if no third replica is about to get a vote.
         let is_pair = |(_, it): &(NodeId, &Report)| {

@@ -17,8 +17,8 @@ use wal::{GroupId, Term};
 use super::outcomes;
 use crate::cluster::placement::{Budget, Spread};
 use crate::shard::nodes::view::NodeView;
-use crate::shard::replicas::survey::Survey;
-pub(crate) use crate::shard::replicas::survey::{Condition, Report};
+use crate::shard::replicas::replica_states::ReplicaStates;
+pub(crate) use crate::shard::replicas::replica_states::{Condition, Report};
 use crate::shard::Broker;
 
 /// Log filters of users name this target.
@@ -49,12 +49,12 @@ impl Stalled {
     /// What is left of a partition without the replica on a node.
     pub(super) fn of(
         image: &Image,
-        survey: &Survey,
+        states: &ReplicaStates,
         group: GroupId,
         without: Option<NodeId>,
     ) -> Option<Stalled> {
         let found = image.partition_by_group(group)?;
-        let report = |node| survey.report(group, node).filter(|_| Some(node) != without).cloned();
+        let report = |node| states.report(group, node).filter(|_| Some(node) != without).cloned();
         let nodes = found.partition.replicas.iter().map(|replica| replica.node);
         let replicas: Vec<_> = nodes.map(|node| (node, report(node))).collect();
         let running = replicas.iter().filter_map(|(node, report)| Some((*node, report.as_ref()?)));
@@ -129,10 +129,10 @@ pub(crate) async fn stalled(
     let since = broker.shard().now();
     loop {
         let image = broker.image();
-        let survey = Survey::of(broker, &image, &groups).await;
-        groups.retain(|group| !survey.has_majority(*group, without));
+        let states = ReplicaStates::of(broker, &image, &groups).await;
+        groups.retain(|group| !states.has_majority(*group, without));
         if groups.is_empty() || broker.nodes().awake(since, broker.shard().now()) >= timeout {
-            let left = |group| Stalled::of(&image, &survey, group, without);
+            let left = |group| Stalled::of(&image, &states, group, without);
             return groups.into_iter().filter_map(left).collect();
         }
         broker.shard().sleep(PAUSE).await;

@@ -16,7 +16,7 @@ use crate::config::spare_replicas::demandable;
 use crate::shard::health::{leader_of, named, PARTITIONS_AT_ONCE};
 use crate::shard::leaders::reach::links_of;
 use crate::shard::nodes::view::{NodeView, Reason, Service};
-use crate::shard::replicas::survey::Survey;
+use crate::shard::replicas::replica_states::ReplicaStates;
 use crate::shard::Broker;
 
 /// The causes that a reason names.
@@ -145,7 +145,7 @@ impl Risks {
         reassigning.retain(|it| {
             image.partition_by_group(*it).is_some_and(|it| is_concerned(it.partition))
         });
-        let survey = Survey::of(broker, image, &reassigning).await;
+        let states = ReplicaStates::of(broker, image, &reassigning).await;
         let [mut unavoidable, mut unresolvable, mut avoidable] = <[Affected; 3]>::default();
         let mut causes = BTreeSet::new();
         let all = image.topics().flat_map(|topic| {
@@ -157,7 +157,7 @@ impl Risks {
             if !is_concerned(partition) {
                 continue;
             }
-            match cluster.effect(&group_of(broker, image, partition, &survey)) {
+            match cluster.effect(&group_of(broker, image, partition, &states)) {
                 Effect::Nothing => {}
                 Effect::Unavoidable => unavoidable.add(topic, number),
                 Effect::Unresolvable => unresolvable.add(topic, number),
@@ -201,13 +201,18 @@ async fn observe(broker: &Broker, nodes: &[NodeId], stored: Index) -> Cluster {
     }
 }
 
-/// `survey` has asked for the partition if it is being moved.
-fn group_of(broker: &Broker, image: &Image, partition: &Partition, survey: &Survey) -> Group {
+/// `states` covers the partition if it is being moved.
+fn group_of(
+    broker: &Broker,
+    image: &Image,
+    partition: &Partition,
+    states: &ReplicaStates,
+) -> Group {
     let group = partition.group;
     let (leader, in_sync) = leader_of(broker, image, group).unzip();
     let mut in_sync = in_sync.unwrap_or_default();
     let mut voters = likely_voters(partition, &in_sync);
-    if let Some((_, report)) = survey.leader(group) {
+    if let Some((_, report)) = states.leader(group) {
         voters = report.voters;
         in_sync.retain(|node| {
             partition.replica_on(*node).is_some_and(|it| report.live_voters.contains(&it.id))

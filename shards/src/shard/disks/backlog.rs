@@ -17,8 +17,8 @@ use super::slowing::Slowing;
 use crate::partition::PartitionRef;
 use crate::shard::Broker;
 
-/// The time between two surveys without and with a backlog. Each replica adds to it, so that the
-/// surveys take a small part of the shard's time however many there are.
+/// The time between two measurements without and with a backlog. Each replica adds to it, so that the
+/// measurements take a small part of the shard's time however many there are.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL_PER_REPLICA: Duration = Duration::from_micros(100);
@@ -30,7 +30,7 @@ const SOON: Duration = Duration::from_secs(600);
 /// Transactions and backups block compaction routinely. This exceeds the default limit of a transaction.
 const BLOCKED_TOO_LONG: Duration = Duration::from_secs(20 * 60);
 
-/// What the survey and the task that compacts tell each other.
+/// What the task that measures and the task that compacts tell each other.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     /// Whether that task is working, and not in its pause.
@@ -62,14 +62,14 @@ struct Directory {
     /// The least backlog of each replica since compaction began to work on it.
     least_bytes: BTreeMap<GroupId, u64>,
     blocked_since: BTreeMap<GroupId, Instant>,
-    /// What compaction had read at recent surveys, from the last one before it ran.
+    /// What compaction had read at recent measurements, from the last one before it ran.
     progress: VecDeque<(Instant, u64)>,
     /// The replicas that have had a backlog since compaction fell behind. Each is soon due again.
     behind: BTreeSet<GroupId>,
 }
 
 /// Runs for as long as the shard lives.
-pub(crate) async fn survey(broker: Broker) {
+pub(crate) async fn measure_periodically(broker: Broker) {
     let (shard, table) = (broker.shard(), broker.partition_table());
     let backlog = &broker.stats().backlog;
     let ledgers = table.storage().context().ledgers();

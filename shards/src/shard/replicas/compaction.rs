@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     let (shard, backlog) = (broker.shard(), &broker.stats().backlog);
-    shard.spawn(backlog::survey(broker.clone())).detach();
+    shard.spawn(backlog::measure_periodically(broker.clone())).detach();
     loop {
         let since = shard.now();
         let due = || since + broker.metadata().config().cleaner_backoff.max(PAUSE_MIN);

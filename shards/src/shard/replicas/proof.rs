@@ -8,8 +8,8 @@
 use metadata::{Image, NodeId, Partition, Replica};
 use wal::GroupId;
 
+use crate::shard::replicas::replica_states::{Condition, ReplicaStates, Report};
 use crate::shard::replicas::source;
-use crate::shard::replicas::survey::{Condition, Report, Survey};
 use crate::shard::Broker;
 
 /// The most partitions of a shard that verify a replica at the same time.
@@ -17,14 +17,15 @@ pub(super) const VERIFICATIONS_MAX: usize = 32;
 
 /// Which replicas have the entries that their leader had at most half an election timeout ago.
 pub(crate) struct Copies {
-    /// The survey whose leaders' logs the replicas must have; `None` if that is `latest`.
-    earlier: Option<Survey>,
-    pub latest: Survey,
+    /// The query whose leaders' logs the replicas must have; `None` if that is `latest`.
+    earlier: Option<ReplicaStates>,
+    pub latest: ReplicaStates,
 }
 
 impl Copies {
     pub(crate) async fn of(broker: &Broker, image: &Image, groups: &[GroupId]) -> Copies {
-        let first = Copies { earlier: None, latest: Survey::of(broker, image, groups).await };
+        let first =
+            Copies { earlier: None, latest: ReplicaStates::of(broker, image, groups).await };
         let is_complete =
             |group: &GroupId| first.holders(*group).count() == first.latest.voters(*group).count();
         if groups.iter().all(is_complete) {
@@ -32,7 +33,10 @@ impl Copies {
         }
         // Under load, followers are always a few entries behind.
         broker.shard().sleep(broker.options().replication.election_timeout / 2).await;
-        Copies { earlier: Some(first.latest), latest: Survey::of(broker, image, groups).await }
+        Copies {
+            earlier: Some(first.latest),
+            latest: ReplicaStates::of(broker, image, groups).await,
+        }
     }
 
     /// The voters that have the leader's entries. Some may report corrupt segments.
@@ -92,11 +96,11 @@ pub(crate) async fn needing(broker: &Broker, image: &Image, node: NodeId) -> Vec
 /// Those of these reassignments that may remove a voter, as far as corruption is concerned. Their
 /// leader checks separately that the remaining replicas have all committed entries.
 pub(crate) async fn removable(broker: &Broker, image: &Image, groups: &[GroupId]) -> Vec<GroupId> {
-    let survey = Survey::of(broker, image, groups).await;
+    let states = ReplicaStates::of(broker, image, groups).await;
     let (mut proven, mut unverified) = (Vec::new(), Vec::new());
     for partition in groups.iter().filter_map(|it| image.partition_by_group(*it)) {
         let (partition, group) = (partition.partition, partition.partition.group);
-        let condition = |it: &Replica| survey.report(group, it.node).map(|it| it.condition);
+        let condition = |it: &Replica| states.report(group, it.node).map(|it| it.condition);
         match removal_proof(partition, condition) {
             Proof::Given => proven.push(group),
             Proof::Verify(replica) => unverified.push((group, replica)),

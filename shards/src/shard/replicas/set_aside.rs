@@ -13,7 +13,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use log::{KeptSurvey, PartitionIdentity};
+use log::{KeptTotals, PartitionIdentity};
 use metadata::{Image, Partition, TopicId};
 use rt::{Dir, Mutation};
 use uuid::Uuid;
@@ -201,13 +201,13 @@ pub(crate) async fn follow_kept_files(broker: Broker) {
 }
 
 async fn count_kept_files(broker: &Broker) -> io::Result<()> {
-    let mut survey = KeptSurvey::default();
+    let mut totals = KeptTotals::default();
     for data in broker.directories().iter() {
         if let Some(damaged) = open(data, &[DIRECTORY]).await? {
-            survey.add_all(&damaged).await?;
+            totals.add_all(&damaged).await?;
         }
     }
-    broker.partition_table().storage().keeper.set_aside_bytes.set(survey.stats().file_bytes);
+    broker.partition_table().storage().keeper.set_aside_bytes.set(totals.stats().file_bytes);
     Ok(())
 }
 

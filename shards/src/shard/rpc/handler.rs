@@ -49,7 +49,7 @@ impl<Q, R> Serve for Rpc<Q, R> {
 }
 
 /// A table of [`RpcHandler`]s. Each row has an [`Rpc`], its [`Responder`] and a pattern for its request:
-/// `rpcs! { broker; SURVEY, Any, groups => respond(&broker, groups).await; }`.
+/// `rpcs! { broker; REPLICA_STATES, Any, groups => respond(&broker, groups).await; }`.
 #[macro_export]
 macro_rules! rpcs {
     ($broker:ident; $($rpc:path, $shard:ident, $request:pat => $response:expr;)*) => {

@@ -46,7 +46,7 @@ const COMPARED_DEFAULTS: [&str; 16] = [
     "transaction.max.timeout.ms",
 ];
 
-pub(super) struct Survey<'a> {
+pub(super) struct Preflight<'a> {
     pub broker: &'a Broker,
     pub source: &'a Source,
     pub name: &'a str,
@@ -54,10 +54,10 @@ pub(super) struct Survey<'a> {
     pub described: &'a Described,
 }
 
-impl Survey<'_> {
+impl Preflight<'_> {
     /// Adds the groups, sizes, defaults and warnings. `configs` are those of the new mirrors.
     pub(crate) async fn complete(&self, plan: &mut Plan, configs: &AllConfigs) {
-        let Survey { broker, name, link, .. } = *self;
+        let Preflight { broker, name, link, .. } = *self;
         let request = (name.to_string(), link.source_cluster.to_string());
         for (node, failure) in calls::ask_all(broker, &calls::PROBE, &request, PROBE_TIMEOUT).await
         {

@@ -11,7 +11,7 @@ use crate::shard::rpc::{Malformed, Reader, Rpc, RpcError, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 
 /// A replica that is not open yet is missing from the response.
-pub(crate) const SURVEY: Rpc<Vec<GroupId>, Reports> = Rpc::binary(RpcId::ReplicaStates);
+pub(crate) const REPLICA_STATES: Rpc<Vec<GroupId>, Reports> = Rpc::binary(RpcId::ReplicaStates);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Groups in one request, and the length of a text in the response, so that it fits into a call.
 const GROUPS_MAX: usize = 500;
@@ -45,12 +45,12 @@ pub(crate) struct Report {
 
 /// The reports of the replicas that have responded.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct ReplicaStates {
     reports: BTreeMap<GroupId, BTreeMap<NodeId, Report>>,
 }
 
-impl Survey {
-    pub(crate) async fn of(broker: &Broker, image: &Image, groups: &[GroupId]) -> Survey {
+impl ReplicaStates {
+    pub(crate) async fn of(broker: &Broker, image: &Image, groups: &[GroupId]) -> ReplicaStates {
         let mut asked = BTreeMap::<NodeId, Vec<GroupId>>::new();
         for found in groups.iter().filter_map(|group| image.partition_by_group(*group)) {
             let nodes = found.partition.replicas.iter().map(|replica| replica.node);
@@ -59,7 +59,7 @@ impl Survey {
             }
         }
         let ask = |(node, groups)| (node, broker.shard().spawn(ask(broker.clone(), node, groups)));
-        let mut survey = Survey::default();
+        let mut states = ReplicaStates::default();
         for (node, asking) in asked.into_iter().map(ask).collect::<Vec<_>>() {
             let reports = asking.await;
             // The metadata of that node may be older or newer.
@@ -69,10 +69,10 @@ impl Survey {
                 placed.is_some_and(|placed| placed.id == report.replica)
             };
             for (group, report) in reports.into_iter().filter(is_known) {
-                survey.reports.entry(group).or_default().insert(node, report);
+                states.reports.entry(group).or_default().insert(node, report);
             }
         }
-        survey
+        states
     }
 
     pub(crate) fn report(&self, group: GroupId, node: NodeId) -> Option<&Report> {
@@ -112,7 +112,10 @@ async fn ask(broker: Broker, node: NodeId, groups: Vec<GroupId>) -> Reports {
     };
     let mut all = Vec::new();
     for some in groups.chunks(GROUPS_MAX) {
-        match SURVEY.send(network, node, Place::Shard(META_SHARD), &some.to_vec(), TIMEOUT).await {
+        match REPLICA_STATES
+            .send(network, node, Place::Shard(META_SHARD), &some.to_vec(), TIMEOUT)
+            .await
+        {
             Ok(reports) => all.extend(reports),
             Err(RpcError::Malformed(_)) => {}
             Err(RpcError::Transport(_)) => break,
@@ -215,14 +218,14 @@ mod tests {
         let reports = vec![(group, leader.clone()), (group, corrupt.clone())];
         assert_eq!(Reader::new(&reports.to_bytes()).read::<Reports>(), Ok(reports));
         let reports = [(NodeId(1), leader), (NodeId(2), corrupt), (NodeId(3), of(4))];
-        let survey = Survey { reports: [(group, reports.into())].into() };
-        assert!(survey.has_majority(group, Some(NodeId(3))));
-        assert!(!survey.has_majority(group, Some(NodeId(2))), "node 3 has a new replica by now");
+        let states = ReplicaStates { reports: [(group, reports.into())].into() };
+        assert!(states.has_majority(group, Some(NodeId(3))));
+        assert!(!states.has_majority(group, Some(NodeId(2))), "node 3 has a new replica by now");
     }
 
     #[test]
     fn the_rpc_keeps_its_bytes() {
-        SURVEY.request.assert_bytes(&vec![GroupId(7)], "01000000 0700000000000000");
+        REPLICA_STATES.request.assert_bytes(&vec![GroupId(7)], "01000000 0700000000000000");
         let report = Report {
             replica: ReplicaId(2),
             condition: Condition::Unreadable,
@@ -234,7 +237,7 @@ mod tests {
             voters: 3,
             live_voters: vec![ReplicaId(8)],
         };
-        SURVEY.response.assert_bytes(
+        REPLICA_STATES.response.assert_bytes(
             &vec![(GroupId(7), report)],
             "01000000 0700000000000000 0200000000000000 01 0400000000000000 \
              0300000000000000 0900000000000000 0500000000000000 0600000000000000 \

@@ -1,6 +1,6 @@
 //! The whole cluster as this node sees it: its metadata, joined with the reports of all nodes.
 //!
-//! All consoles of a node share one survey for a few seconds. A change of the metadata ends it at
+//! All consoles of a node share one snapshot for a few seconds. A change of the metadata ends it at
 //! once, so a new topic is in the next list. On shard 0.
 
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub(crate) struct Reports {
     pub failures: BTreeMap<NodeId, Error>,
 }
 
-pub(crate) struct Survey {
+pub(crate) struct ClusterSnapshot {
     pub image: Arc<Image>,
     pub reports: Rc<Reports>,
     /// By name.
@@ -119,9 +119,9 @@ impl Reports {
     }
 }
 
-impl Survey {
-    pub(crate) async fn of(console: &Console) -> Rc<Survey> {
-        let (broker, cached) = (&console.broker, &console.observed.survey);
+impl ClusterSnapshot {
+    pub(crate) async fn of(console: &Console) -> Rc<ClusterSnapshot> {
+        let (broker, cached) = (&console.broker, &console.observed.snapshot);
         if let Some(last) = cached.last() {
             if last.nodes.iter().any(|(node, it)| it.is_alive != broker.nodes().is_alive(*node)) {
                 console.observed.outdate();
@@ -131,7 +131,7 @@ impl Survey {
         }
         let calm = cached.last().filter(|last| last.is_calm());
         let age_max = calm.map_or(REUSE_MIN, |last| reuse(&last.image));
-        cached.or_else(console.shard(), age_max, Box::pin(Survey::take(console))).await
+        cached.or_else(console.shard(), age_max, Box::pin(ClusterSnapshot::take(console))).await
     }
 
     /// Whether no repair is under way whose progress somebody would watch.
@@ -144,14 +144,14 @@ impl Survey {
         self.topics.get(self.topics.binary_search_by(|row| (*row.topic.name).cmp(name)).ok()?)
     }
 
-    async fn take(console: &Console) -> Survey {
+    async fn take(console: &Console) -> ClusterSnapshot {
         let (broker, shard) = (&console.broker, console.shard());
         let reports =
             console.observed.reports.or_else(shard, REUSE_MIN, Reports::collect(console)).await;
         let image = broker.image();
         let mut yielder = Yielder::in_background(shard);
         let row = |node| NodeRow { is_alive: broker.nodes().is_alive(node), ..NodeRow::default() };
-        let mut survey = Survey {
+        let mut snapshot = ClusterSnapshot {
             nodes: image.brokers().map(|it| (it.id, row(it.id))).collect(),
             orphans: orphans(console, &reports).await,
             overview: Cached::default(),
@@ -167,17 +167,18 @@ impl Survey {
                 found.into_iter().for_each(|at| figures.add(&topics[at]));
             }
             for partition in &topic.partitions {
-                partitions.add(survey.count(broker, partition));
+                partitions.add(snapshot.count(broker, partition));
                 yielder.step().await;
             }
-            survey.partitions.add(partitions);
+            snapshot.partitions.add(partitions);
             let link = image.mirror(topic.id).map(|mirror| mirror.link.clone());
-            survey.topics.push(TopicRow { topic: topic.clone(), link, figures, partitions });
+            snapshot.topics.push(TopicRow { topic: topic.clone(), link, figures, partitions });
         }
-        for (node, row) in survey.nodes.iter_mut().filter(|it| reports.by_node.contains_key(it.0)) {
+        for (node, row) in snapshot.nodes.iter_mut().filter(|it| reports.by_node.contains_key(it.0))
+        {
             row.records_behind = records_behind(console, *node, &row.behind).await;
         }
-        survey
+        snapshot
     }
 
     fn count(&mut self, broker: &Broker, partition: &Partition) -> Tally {
