@@ -392,7 +392,7 @@ const WITHOUT_BROKER: &[&str] = &[
     "shard/leaders/announcements.rs",
     "shard/leaders/drain.rs",
     "shard/leaders/failover.rs",
-    "shard/leaders/hand_over.rs",
+    "shard/leaders/shutdown_transfer.rs",
     "shard/leaders/pulse.rs",
     // The parts themselves.
     "shard/cluster_view.rs",

@@ -404,7 +404,7 @@ impl Driver {
             return;
         }
         for key in 0..self.members.len() {
-            if group_at(&mut self.members, key).is_some_and(Group::hand_over) {
+            if group_at(&mut self.members, key).is_some_and(Group::transfer_to_most_advanced) {
                 self.wake(key);
             }
         }

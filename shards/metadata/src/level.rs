@@ -47,7 +47,7 @@ pub const SCALING_LEVEL: u16 = 3;
 /// The level from which on a cluster restores from a bucket, and tiers topics. A backup needs no level.
 pub const BUCKET_LEVEL: u16 = 4;
 
-/// The level from which on leaders follow `leader.racks`. An older node would hand a leadership back.
+/// The level from which on leaders follow `leader.racks`. An older node would transfer a leadership back.
 pub const SITES_LEVEL: u16 = 5;
 
 /// The level from which on the metadata has a [`crate::BackupMark`].

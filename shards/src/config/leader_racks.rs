@@ -1,7 +1,7 @@
 //! `leader.racks`: the racks in which the leaders of a topic should be, the best one first.
 //!
 //! Everything that chooses a leader asks here. The order follows from the metadata alone, so all nodes agree on it, and
-//! none hands a leadership back. That is why a single broker cannot have a value of its own. Pure; any shard.
+//! none transfers a leadership back. That is why a single broker cannot have a value of its own. Pure; any shard.
 
 use std::collections::BTreeMap;
 

@@ -31,7 +31,7 @@ impl Feature for Core {
         crate::rpcs! { broker;
             PROPOSE, Meta, command => Some(propose_here(&broker, command, Caller::Trusted).await);
             DECIDED, Meta, () => broker.groups().read_index(META_GROUP).await.ok();
-            leader_moves::HAND_OVER, Any, wanted => Some(leader_moves::respond_to_hand_over(&broker, wanted).await);
+            leader_moves::TRANSFER_LEADERSHIP, Any, wanted => Some(leader_moves::respond_to_transfer_leadership(&broker, wanted).await);
             leader_moves::KEEP, Any, group => leader_moves::respond_to_keep(&broker, group);
             reach::REACH, Meta, request => Some(reach::respond(&broker, request).await);
             verification::VERIFY_TRANSACTION, Any, (home, request) => Some(verification::respond(&broker, &home, request).await);

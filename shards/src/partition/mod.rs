@@ -130,7 +130,7 @@ pub struct Partition {
     /// Some records cannot be read.
     unreadable: Option<Unreadable>,
     /// When this replica last gave up its leadership for that reason.
-    handed_over: Option<Instant>,
+    last_leadership_transfer: Option<Instant>,
     pub(crate) verification: Verification,
     /// When another replica last asked this one for the batches of a snapshot.
     pub(crate) snapshot_asked_at: Option<Instant>,
@@ -206,7 +206,7 @@ impl Partition {
             traffic: Traffic::default(),
             deleted: false,
             unreadable: None,
-            handed_over: None,
+            last_leadership_transfer: None,
             verification: Verification::Unknown,
             snapshot_asked_at: None,
             failure: None,

@@ -13,7 +13,7 @@ use wal::read_errors::{is_denial, DENIAL_HINT};
 use super::{AppendError, Partition};
 
 /// If no replica can read some records, the group must not change its leader all the time.
-const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The last corruption that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,10 +88,11 @@ impl Partition {
     }
 
     /// Whether another replica is to lead now, because this one cannot read what a third one lacks.
-    pub(crate) fn may_hand_over(&mut self, now: Instant) -> bool {
-        let is_due = self.handed_over.is_none_or(|last| last + HAND_OVER_INTERVAL <= now);
+    pub(crate) fn may_transfer_leadership(&mut self, now: Instant) -> bool {
+        let is_due =
+            self.last_leadership_transfer.is_none_or(|last| last + TRANSFER_INTERVAL <= now);
         if is_due {
-            self.handed_over = Some(now);
+            self.last_leadership_transfer = Some(now);
         }
         is_due
     }

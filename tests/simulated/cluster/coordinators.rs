@@ -114,7 +114,7 @@ fn a_new_coordinator_does_not_deny_offsets_that_it_has_not_loaded() {
     });
 }
 
-/// The leader of the groups' partition is to hand over to a node that does not respond. It refuses records for a
+/// Leadership of the groups' partition is to go to a node that does not respond. The leader refuses records for a
 /// while, then it leads on, without an election.
 #[test]
 fn groups_outlive_a_transfer_that_fails() {

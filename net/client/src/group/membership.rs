@@ -74,7 +74,7 @@ impl Membership {
     }
 
     pub(crate) async fn join(&mut self) -> Result<Vec<(Partition, Option<i64>)>, Error> {
-        self.hand_over(OUTAGE_LIMIT).await?;
+        self.commit_before_revocation(OUTAGE_LIMIT).await?;
         loop {
             let Some(partitions) = self.insist(OUTAGE_LIMIT, Membership::rebalance).await? else {
                 self.metadata.shard().sleep(BACKOFF).await;
@@ -92,7 +92,7 @@ impl Membership {
     }
 
     pub(crate) async fn leave(mut self) -> Result<(), Error> {
-        self.hand_over(LAST_RETRY_LIMIT).await?;
+        self.commit_before_revocation(LAST_RETRY_LIMIT).await?;
         if !self.id.is_empty() {
             let member = MemberIdentity::default().with_member_id(self.id.clone());
             let request = LeaveGroupRequest::default()
@@ -137,7 +137,7 @@ impl Membership {
     }
 
     /// Commits before the partitions go to others.
-    async fn hand_over(&mut self, limit: Duration) -> Result<(), Error> {
+    async fn commit_before_revocation(&mut self, limit: Duration) -> Result<(), Error> {
         if self.insist(limit, Membership::commit).await?.is_none() {
             self.uncommitted.clear();
             let group = self.coordinator.what();

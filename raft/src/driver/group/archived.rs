@@ -144,7 +144,7 @@ impl Group {
             return;
         }
         if self.fetches.failed.is_multiple_of(FAILED_PER_LEADER) {
-            self.hand_over();
+            self.transfer_to_most_advanced();
         }
         self.fetches.failed = self.fetches.failed.wrapping_add(1);
     }

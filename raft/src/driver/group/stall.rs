@@ -26,7 +26,7 @@ impl Group {
     }
 
     /// Asks the most advanced of the other voters to take over. Returns `false` if there is none.
-    pub(crate) fn hand_over(&mut self) -> bool {
+    pub(crate) fn transfer_to_most_advanced(&mut self) -> bool {
         let own = self.owner.replica.0;
         let raft = &self.raw.raft;
         let reached = |voter: &u64| {

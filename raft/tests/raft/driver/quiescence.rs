@@ -202,7 +202,7 @@ fn a_leader_does_not_quiesce_on_an_acceptance_from_before_a_failure() {
 }
 
 #[test]
-fn a_leader_whose_disk_stalls_hands_over_although_it_is_quiesced() {
+fn a_leader_whose_disk_stalls_transfers_leadership_although_it_is_quiesced() {
     let mut net = quiesced_net();
     net.node(1).driver.set_stalled(true);
     assert!(net.node(1).driver.is_ticking(), "the end of the stall must be noticed");

@@ -23,7 +23,7 @@ use super::voters::{self, Candidate, Standing, VOTERS_MAX};
 use crate::cluster::placement::Racks;
 use crate::cluster::replica_recovery::replacement::SILENCE;
 use crate::cluster::stops::reservation::Reservation;
-use crate::shard::leaders::leaderships::hand_over;
+use crate::shard::leaders::leaderships::transfer_leadership;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -225,6 +225,6 @@ fn vote_steps(
 fn transfer_to_successor(broker: &Broker, followers: &[Follower]) {
     let able = followers.iter().filter(|follower| follower.is_voter && follower.is_active);
     if let Some(heir) = able.max_by_key(|follower| follower.matched) {
-        hand_over(broker, META_GROUP, heir.replica);
+        transfer_leadership(broker, META_GROUP, heir.replica);
     }
 }

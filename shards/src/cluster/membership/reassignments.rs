@@ -3,7 +3,7 @@
 //! A new replica is added as a learner, which counts for nothing, and votes as soon as it has caught up.
 //! If it takes the place of a dead one, that one leaves in the same step: the group would otherwise need
 //! both of them for a moment, and could lose its majority for good. When all wanted replicas vote, the others
-//! are removed, the leader last of all: it hands its leadership over first. When a majority has that on disk,
+//! are removed, the leader last of all: it transfers its leadership first. When a majority has that on disk,
 //! `__meta` is told, and only then do the removed replicas lose their files: until then, a crash could make
 //! their votes necessary again. No voter is removed while the others may be corrupt (`replicas/proof.rs`),
 //! or while a node with a grant to stop makes it necessary (`stops/reservation.rs`).
@@ -23,7 +23,7 @@ use wal::{GroupId, Owner, ReplicaId};
 
 use crate::cluster::stops::reservation::Reservation;
 use crate::cluster::throttle::Throttle;
-use crate::shard::leaders::leaderships::hand_over;
+use crate::shard::leaders::leaderships::transfer_leadership;
 use crate::shard::replicas::proof;
 use crate::shard::Broker;
 
@@ -45,7 +45,7 @@ enum Step {
     Promote(ReplicaId, Option<ReplicaId>),
     Remove(ReplicaId),
     /// This node's replica is to go: another one must lead.
-    HandOver(ReplicaId),
+    TransferLeadership(ReplicaId),
     Finish,
     /// A new replica has not responded yet.
     Wait,
@@ -124,8 +124,8 @@ fn advance(
     let has_records = |id: ReplicaId| {
         membership.voters.contains(&id.0) && partition.replicas.iter().any(|it| it.id == id)
     };
-    let needs_proof =
-        matches!(step, Step::HandOver(_)) || matches!(step, Step::Remove(id) if has_records(id));
+    let needs_proof = matches!(step, Step::TransferLeadership(_))
+        || matches!(step, Step::Remove(id) if has_records(id));
     if needs_proof && !under_way.proven.contains(&(group, partition.reassignment_began())) {
         under_way.unproven.push(group);
         return None;
@@ -141,8 +141,8 @@ fn advance(
             vec![MembershipStep::Voter(id), MembershipStep::Remove(dead)]
         }
         Step::Remove(id) => vec![MembershipStep::Remove(id)],
-        Step::HandOver(to) => {
-            hand_over(broker, group, to);
+        Step::TransferLeadership(to) => {
+            transfer_leadership(broker, group, to);
             return None;
         }
         Step::Finish => {
@@ -210,7 +210,7 @@ fn next_step(
         None if surplus.is_empty() && status.needs_no_removed => Step::Finish,
         None if surplus.is_empty() => Step::Wait,
         // One that lags would have to catch up first, and nobody could write meanwhile.
-        None => wanted.iter().find(has_all).map_or(Step::Wait, |id| Step::HandOver(*id)),
+        None => wanted.iter().find(has_all).map_or(Step::Wait, |id| Step::TransferLeadership(*id)),
     }
 }
 
@@ -290,13 +290,16 @@ mod tests {
         assert_eq!(step(1, &[1, 2, 3], &[]), Step::Add(ReplicaId(4)));
         assert_eq!(step(1, &[1, 2, 3], &[4]), Step::Promote(ReplicaId(4), None));
         assert_eq!(step(1, &[1, 2, 3, 4], &[]), Step::Remove(ReplicaId(2)));
-        assert_eq!(step(2, &[1, 2, 3, 4], &[]), Step::HandOver(ReplicaId(4)));
+        assert_eq!(step(2, &[1, 2, 3, 4], &[]), Step::TransferLeadership(ReplicaId(4)));
         assert_eq!(step(1, &[1, 3, 4], &[]), Step::Finish);
         // Only replicas 1 and 2 have the last record.
         assert_eq!(step_while(1, &[1, 2, 3, 4], &[], &[3, 4], &[]), Step::Wait);
         assert_eq!(step_while(1, &[1, 3, 4], &[], &[3, 4], &[]), Step::Wait);
         // The next leader must not lag.
-        assert_eq!(step_while(2, &[1, 2, 3, 4], &[], &[4], &[]), Step::HandOver(ReplicaId(1)));
+        assert_eq!(
+            step_while(2, &[1, 2, 3, 4], &[], &[4], &[]),
+            Step::TransferLeadership(ReplicaId(1))
+        );
     }
 
     #[test]

@@ -11,7 +11,7 @@ use raft::Groups;
 use replication::Network;
 use rt::Shard;
 
-use super::hand_over::{hand_over, transfer_all};
+use super::shutdown_transfer::{transfer_all, transfer_before_stop};
 use crate::shard::cluster_view::ClusterView;
 use crate::shard::nodes::departures::STOPPED_LISTED_FOR;
 use crate::shard::nodes::Nodes;
@@ -36,7 +36,7 @@ pub(crate) async fn drain(
     cluster: &ClusterView,
 ) {
     let Some(network) = cluster.nodes.network() else { return };
-    hand_over(shard, groups, table, cluster).await;
+    transfer_before_stop(shard, groups, table, cluster).await;
     // Otherwise Metadata would show no leader for a moment.
     let successors = async {
         while cluster.nodes.last_leaders().awaits_any_successor(shard.now()) {

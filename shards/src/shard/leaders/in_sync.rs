@@ -11,14 +11,14 @@ use metadata::{Image, NodeId, Replica};
 use raft::driver::Follower;
 use wal::{GroupId, ReplicaId};
 
-use super::leaderships::{hand_over, judge_isolated};
+use super::leaderships::{judge_isolated, transfer_leadership};
 use super::progress::Progress;
 use crate::config::leader_racks::{preferred, LeaderRacks};
 use crate::config::spare_replicas::{demandable, is_spare_of};
 use crate::shard::nodes::view::{NodeView, Reason};
 use crate::shard::Broker;
 
-/// Partitions that one shard hands over in one look, since each refuses appends meanwhile.
+/// Leaderships that one shard transfers in one look, since each refuses appends meanwhile.
 const MOVES_MAX: usize = 8;
 /// The same for partitions in which nothing happens.
 const IDLE_MOVES_MAX: usize = 2048;
@@ -100,7 +100,7 @@ impl Watch {
             };
             if let Some(to) = to.filter(|_| self.is_urgent || *moved < moved_max) {
                 *moved += 1;
-                hand_over(broker, group, to);
+                transfer_leadership(broker, group, to);
             }
             if is_quiesced && is_settled(broker, &image, group, &nodes) {
                 self.known.remove(&group);

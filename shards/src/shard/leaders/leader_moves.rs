@@ -1,6 +1,6 @@
 //! Moves leaderships because somebody asks for it; any node can be asked.
 //!
-//! The node that was asked tells the leader, which hands over. A partition returns to its preferred replica by
+//! The node that was asked tells the leader, which transfers leadership. A partition returns to its preferred replica by
 //! itself after a while (`in_sync.rs`): a node that is to keep it is told so before it leads.
 //!
 //! Both RPCs go to the shard that has the group.
@@ -16,7 +16,8 @@ use wal::{GroupId, ReplicaId};
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
 
-pub(crate) const HAND_OVER: Rpc<LeaderMove, Transfer> = Rpc::binary(RpcId::TransferLeadership);
+pub(crate) const TRANSFER_LEADERSHIP: Rpc<LeaderMove, Transfer> =
+    Rpc::binary(RpcId::TransferLeadership);
 pub(crate) const KEEP: Rpc<GroupId, ()> = Rpc::binary(RpcId::KeepLeadership);
 
 /// How long a node keeps a group that it was given. Kafka balances leaders at this interval.
@@ -83,13 +84,13 @@ async fn move_leader(broker: &Broker, wanted: LeaderMove) -> Result<(), MoveErro
     let refused = |reason| MoveError::Refused { leader, reason };
     if leader == broker.node_id() {
         let owner = broker.shard_of(group);
-        let moved =
-            broker.call(owner, move |broker| async move { hand_over(&broker, wanted).await });
+        let moved = broker
+            .call(owner, move |broker| async move { transfer_leadership(&broker, wanted).await });
         moved.await.map_err(refused)?;
     } else {
         let network = broker.nodes().network().ok_or(MoveError::NoLeader)?;
         let place = Place::Group(group);
-        let response = HAND_OVER.send(network, leader, place, &wanted, TIMEOUT).await;
+        let response = TRANSFER_LEADERSHIP.send(network, leader, place, &wanted, TIMEOUT).await;
         if let Transfer::Refused(reason) = response.map_err(|error| refused(error.to_string()))? {
             return Err(refused(reason));
         }
@@ -101,7 +102,7 @@ async fn move_leader(broker: &Broker, wanted: LeaderMove) -> Result<(), MoveErro
 }
 
 /// Gives a group of this shard to another node.
-async fn hand_over(broker: &Broker, wanted: LeaderMove) -> Result<(), String> {
+async fn transfer_leadership(broker: &Broker, wanted: LeaderMove) -> Result<(), String> {
     let LeaderMove { group, to, is_kept } = wanted;
     let replica = replica_on(&broker.image(), group, to);
     let replica = replica.ok_or_else(|| format!("node {to} has no replica of it"))?;
@@ -136,8 +137,11 @@ fn replica_on(image: &Image, group: GroupId, node: NodeId) -> Option<ReplicaId> 
 }
 
 /// Responds to the node that was asked.
-pub(crate) async fn respond_to_hand_over(broker: &Broker, wanted: LeaderMove) -> Transfer {
-    hand_over(broker, wanted).await.map_or_else(Transfer::Refused, |()| Transfer::Done)
+pub(crate) async fn respond_to_transfer_leadership(
+    broker: &Broker,
+    wanted: LeaderMove,
+) -> Transfer {
+    transfer_leadership(broker, wanted).await.map_or_else(Transfer::Refused, |()| Transfer::Done)
 }
 
 /// This node is about to lead a group, and keeps it for a while.
@@ -190,11 +194,11 @@ mod tests {
     #[test]
     fn the_rpcs_keep_their_bytes() {
         let wanted = LeaderMove { group: GroupId(7), to: NodeId(2), is_kept: true };
-        HAND_OVER.request.assert_bytes(&wanted, "0700000000000000 02000000 01");
-        assert_eq!(HAND_OVER.request.read("0700000000000000 02000000 09"), Ok(wanted));
-        HAND_OVER.response.assert_bytes(&Transfer::Refused("no".to_owned()), "6e6f");
-        assert_eq!(HAND_OVER.response.read(""), Ok(Transfer::Done));
-        HAND_OVER.response.assert_bytes(&Transfer::Done, "");
+        TRANSFER_LEADERSHIP.request.assert_bytes(&wanted, "0700000000000000 02000000 01");
+        assert_eq!(TRANSFER_LEADERSHIP.request.read("0700000000000000 02000000 09"), Ok(wanted));
+        TRANSFER_LEADERSHIP.response.assert_bytes(&Transfer::Refused("no".to_owned()), "6e6f");
+        assert_eq!(TRANSFER_LEADERSHIP.response.read(""), Ok(Transfer::Done));
+        TRANSFER_LEADERSHIP.response.assert_bytes(&Transfer::Done, "");
         KEEP.request.assert_bytes(&GroupId(7), "0700000000000000");
     }
 }

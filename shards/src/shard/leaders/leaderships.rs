@@ -154,7 +154,7 @@ pub(crate) fn campaign_in_turn(broker: &Broker, (topic, number): (&Topic, i32), 
 }
 
 /// Has another replica lead a group, if it is able to.
-pub(crate) fn hand_over(broker: &Broker, group: GroupId, to: ReplicaId) {
+pub(crate) fn transfer_leadership(broker: &Broker, group: GroupId, to: ReplicaId) {
     if broker.cluster().node_of(group, to).is_some_and(|node| broker.cluster().is_draining(node)) {
         return;
     }

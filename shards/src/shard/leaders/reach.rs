@@ -2,9 +2,9 @@
 //!
 //! If only the link between two nodes is blocked, nobody replaces the leader of `__meta`, since a majority hears it.
 //! But the node at the other end of that link gets no metadata and can change none. So a leader that does not
-//! reach a node for a while asks the others whom they reach, and hands over to one that reaches more. A node is
-//! reached if it responds. A node in a better rack must reach as many. So each move raises the number of reached
-//! nodes or improves the rack, and cannot go back and forth. On shard 0.
+//! reach a node for a while asks the others whom they reach, and transfers leadership to one that reaches more.
+//! A node is reached if it responds. A node in a better rack must reach as many.
+//! So each move raises the number of reached nodes or improves the rack, and cannot go back and forth. On shard 0.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use metadata::{NodeId, META_GROUP};
 use replication::Place;
 
-use super::leaderships::hand_over;
+use super::leaderships::transfer_leadership;
 use super::settling::Settling;
 use crate::config::LeaderRacks;
 use crate::shard::nodes::links::Links;
@@ -62,11 +62,11 @@ fn leave_slow_disk(broker: &Broker) {
     let followers = broker.groups().followers(META_GROUP).into_iter();
     let able = followers.filter(|it| it.is_voter && it.is_active && is_sound(it.replica));
     if let Some(heir) = able.max_by_key(|it| it.matched) {
-        hand_over(broker, META_GROUP, heir.replica);
+        transfer_leadership(broker, META_GROUP, heir.replica);
     }
 }
 
-/// Hands over to a voter in a better rack that has kept up for long enough, and reaches as many nodes as this one.
+/// Transfers leadership to a voter in a better rack that has kept up long enough and reaches as many nodes as this one.
 /// If this node is to lead last, a voter in any rack takes over at once.
 async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
     let (image, nodes, now) = (broker.image(), broker.nodes(), broker.shard().now());
@@ -104,7 +104,7 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
             None => "leader.racks prefers its rack".to_owned(),
         };
         tracing::info!("node {heir} is to lead the metadata: {reason}");
-        hand_over(broker, META_GROUP, replica);
+        transfer_leadership(broker, META_GROUP, replica);
     }
 }
 
@@ -139,7 +139,7 @@ fn unheard(broker: &Broker) -> BTreeSet<NodeId> {
     nodes.filter(|node| !is_stopped(*node)).collect()
 }
 
-/// Hands over to the node that reaches most others, if this one reaches fewer.
+/// Transfers leadership to the node that reaches most others, if this one reaches fewer.
 async fn transfer_to_best_connected(broker: &Broker) {
     let own = reached(broker).await;
     let image = broker.image();
@@ -158,7 +158,7 @@ async fn transfer_to_best_connected(broker: &Broker) {
         "node {heir} is to lead the metadata: it reaches {count} nodes, and this one only {}",
         own.len()
     );
-    hand_over(broker, META_GROUP, replica);
+    transfer_leadership(broker, META_GROUP, replica);
 }
 
 /// The members that respond to this node, and itself.

@@ -170,8 +170,8 @@ fn let_another_send(broker: &Broker, partition: &PartitionRef) {
     let followers = broker.groups().followers(group).into_iter();
     let able = followers.filter(|it| it.is_voter && !it.needs_snapshot && is_in_sync(it.replica));
     let Some(heir) = able.max_by_key(|follower| follower.matched) else { return };
-    if partition.borrow_mut().may_hand_over(broker.shard().now()) {
-        leaderships::hand_over(broker, group, heir.replica);
+    if partition.borrow_mut().may_transfer_leadership(broker.shard().now()) {
+        leaderships::transfer_leadership(broker, group, heir.replica);
     }
 }
 

@@ -58,7 +58,7 @@ fn the_ends_of_many_partitions_take_one_round_trip() {
     assert!(time < ms(120), "{time:?}");
 }
 
-/// The times of campaigns and the limit of a hand-over are those of one datacentre, and are enough.
+/// The times of campaigns and the limit of a leadership transfer are those of one datacentre, and are enough.
 #[test]
 fn leaders_move_to_the_next_site_within_a_second_at_80_ms() {
     for_seeds(2, |seed| {

@@ -20,6 +20,9 @@ use crate::shard::cluster_view::ClusterView;
 use crate::shard::partition_table::PartitionTable;
 use crate::shard::META_SHARD;
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::shard::leaders::hand_over";
+
 /// For the transfers of all groups together; each needs a few round trips.
 const LIMIT: Duration = Duration::from_millis(1500);
 /// Between two attempts for the groups that this shard still leads, and two looks at the other shards.
@@ -33,7 +36,7 @@ struct Finished(Arc<AtomicU16>);
 
 /// Returns when no shard of this node leads a group that another node could lead, or after the limit.
 /// Until then all shards keep their connections, since heartbeats of one go through another.
-pub(super) async fn hand_over(
+pub(super) async fn transfer_before_stop(
     shard: &Shard,
     groups: &Groups,
     table: &PartitionTable,
@@ -44,7 +47,7 @@ pub(super) async fn hand_over(
     let _ = shard.timeout(LIMIT, transfer_all(shard, groups, table, cluster)).await;
     let left = heirs(groups, cluster, &candidates(shard, groups, table)).len();
     if left > 0 {
-        tracing::warn!("{left} partition(s) found no other leader in time; they elect one now");
+        tracing::warn!(target: LOG_TARGET, "{left} partition(s) found no other leader in time; they elect one now");
     }
     finished.0.fetch_add(1, Ordering::SeqCst);
     let all = async {
