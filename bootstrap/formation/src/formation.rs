@@ -131,7 +131,7 @@ pub struct Formation {
     pub(crate) seen: BTreeMap<NodeId, Seen>,
     /// Node ids and their UUIDs according to other nodes, if they differ from what this node has
     /// seen.
-    pub(crate) hearsay: BTreeMap<NodeId, Uuid>,
+    pub(crate) reported_uuids: BTreeMap<NodeId, Uuid>,
     /// An operator has asked for a cluster.
     pub(crate) released: bool,
     /// See [`Formation::set_barred`].
@@ -210,7 +210,7 @@ impl Formation {
         let mut formation = Formation {
             list,
             seen: BTreeMap::new(),
-            hearsay: BTreeMap::new(),
+            reported_uuids: BTreeMap::new(),
             released: false,
             barred: false,
             welcomes_successors: false,
@@ -432,7 +432,7 @@ impl Formation {
             Body::Formed { cluster, is_initial_member } => {
                 self.learn(from, cluster, is_initial_member, out)
             }
-            Body::OtherUuid { node, known } => self.take_hearsay(from, node, known),
+            Body::OtherUuid { node, known } => self.note_reported_uuid(from, node, known),
             Body::Invite { cluster } if self.is_held() => {
                 self.join(cluster, from.node, out);
                 return Some(Body::Admit);
@@ -482,7 +482,7 @@ impl Formation {
         match cluster.uuid_of(self.config.node) {
             _ if !is_initial_member => self.join(cluster, from.node, out),
             Some(uuid) if uuid == self.config.uuid => self.form(cluster, out),
-            Some(uuid) => self.take_hearsay(from, self.config.node, uuid),
+            Some(uuid) => self.note_reported_uuid(from, self.config.node, uuid),
             None => {}
         }
     }

@@ -182,7 +182,7 @@ impl Formation {
         };
         self.barred
             || self.seen.contains_key(&me)
-            || self.hearsay.contains_key(&me)
+            || self.reported_uuids.contains_key(&me)
             || self.seen.keys().any(forbids)
     }
 
@@ -212,7 +212,7 @@ impl Formation {
         if self.is_mutated(Mutation::AnyUuid) {
             return None;
         }
-        let known = [self.stored.known.get(&node), self.hearsay.get(&node)];
+        let known = [self.stored.known.get(&node), self.reported_uuids.get(&node)];
         known.into_iter().flatten().find(|known| **known != uuid).copied()
     }
 
@@ -266,12 +266,12 @@ impl Formation {
     }
 
     /// Another node knows `node` with a different UUID.
-    pub(crate) fn take_hearsay(&mut self, from: &Sender, node: NodeId, known: Uuid) {
+    pub(crate) fn note_reported_uuid(&mut self, from: &Sender, node: NodeId, known: Uuid) {
         let mine = node == self.config.node && known == self.config.uuid;
         if mine || !self.is_peer(from.node) || !self.is_peer(node) {
             return;
         }
-        self.hearsay.insert(node, known);
+        self.reported_uuids.insert(node, known);
         let counts = |electorate: &BTreeMap<_, _>| electorate.get(&node) != Some(&known);
         if matches!(&self.stage, Stage::Proposing(proposal) if counts(&proposal.electorate)) {
             // This node's ballot includes a node that may have lost its votes.

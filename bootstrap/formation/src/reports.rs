@@ -225,7 +225,7 @@ impl Formation {
             | PeerState::Missing
             | PeerState::Member(_) => None,
         };
-        let taken = self.hearsay.get(&me);
+        let taken = self.reported_uuids.get(&me);
         let taken = taken.map(|known| Trouble::OwnIdTaken { node: me, known: *known });
         self.seen.keys().copied().filter_map(of_peer).chain(taken).collect()
     }

@@ -16,7 +16,7 @@ use crate::shard::coordination::{lost_markers, markers, verification};
 use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
 use crate::shard::health::{self, Problem};
-use crate::shard::leaders::{confirmation, hearsay, leader_moves, reach};
+use crate::shard::leaders::{confirmation, leader_moves, reach, relayed_leaders};
 use crate::shard::nodes::addresses;
 use crate::shard::replicas::producer_calls::{self, BATCHES, PRODUCERS};
 use crate::shard::replicas::{compaction, follower_reads, replica_states, source};
@@ -44,7 +44,7 @@ impl Feature for Core {
             replica_states::REPLICA_STATES, Any, groups => replica_states::respond(&broker, groups).await;
             source::VERIFY, Any, replica => source::respond(&broker, replica);
             quorum::QUORUM, Meta, () => quorum::respond(&broker);
-            hearsay::HEARSAY, Any, nodes => hearsay::respond(&broker, nodes);
+            relayed_leaders::RELAY_LEADERS, Any, nodes => relayed_leaders::respond(&broker, nodes);
             confirmation::WITNESS, Any, claims => confirmation::respond(&broker, claims).await;
             log_starts::LOG_STARTS, Any, (group, term) => log_starts::respond(&broker, group, term);
             follower_reads::FOLLOWER_READS, Any, group => follower_reads::respond(&broker, group);

@@ -36,7 +36,9 @@ use crate::shard::controller::{opening, rebuild, MetaArchive};
 use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
 use crate::shard::leaders::drain::drain;
-use crate::shard::leaders::{announcements, failover, hearsay, in_sync, leaderships, pulse, reach};
+use crate::shard::leaders::{
+    announcements, failover, in_sync, leaderships, pulse, reach, relayed_leaders,
+};
 use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::nodes::{addresses, distances, stale_names, Membership, Nodes};
 use crate::shard::pools::Pools;
@@ -221,7 +223,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(stale_names::follow(broker.clone())).detach();
     shard.spawn(stops::expiry::follow(broker.clone())).detach();
     shard.spawn(reach::follow(broker.clone())).detach();
-    shard.spawn(hearsay::follow(broker.clone())).detach();
+    shard.spawn(relayed_leaders::follow(broker.clone())).detach();
     shard.spawn(distances::watch(broker.clone())).detach();
     shard.spawn(synced::watch(broker.clone())).detach();
     shard.spawn(standing_by::follow(broker.clone())).detach();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rt::{Notify, Shard};
 use wal::GroupId;
 
-use super::hearsay::Led;
+use super::relayed_leaders::Led;
 use crate::shard::cluster_view::ClusterView;
 use crate::shard::rpc::{OneWay, OneWayId};
 

@@ -17,7 +17,7 @@ use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
 /// The response has those of the requested nodes that the responding one hears.
-pub(crate) const HEARSAY: Rpc<Vec<NodeId>, Heard> = Rpc::binary(RpcId::RelayLeaders);
+pub(crate) const RELAY_LEADERS: Rpc<Vec<NodeId>, Heard> = Rpc::binary(RpcId::RelayLeaders);
 
 /// Between two requests while nodes are silent.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ async fn ask(broker: &Broker) -> Option<Heard> {
     if silent.is_empty() || !network.is_up(asked) {
         return None;
     }
-    HEARSAY.send(network, asked, Place::Shard(META_SHARD), &silent, TIMEOUT).await.ok()
+    RELAY_LEADERS.send(network, asked, Place::Shard(META_SHARD), &silent, TIMEOUT).await.ok()
 }
 
 fn note(broker: &Broker, heard: &Heard) {
@@ -99,10 +99,10 @@ mod tests {
 
     #[test]
     fn the_rpc_keeps_its_bytes() {
-        HEARSAY.request.assert_bytes(&vec![NodeId(2)], "01000000 02000000");
+        RELAY_LEADERS.request.assert_bytes(&vec![NodeId(2)], "01000000 02000000");
         let entry = (NodeId(2), vec![(GroupId(7), Term(3), vec![NodeId(2), NodeId(4)])]);
         assert_eq!(entry_bytes(&entry.1), entry.to_bytes().len());
-        HEARSAY.response.assert_bytes(
+        RELAY_LEADERS.response.assert_bytes(
             &vec![entry],
             "01000000 02000000 01000000 0700000000000000 0300000000000000 02000000 \
              02000000 04000000",
