@@ -393,7 +393,7 @@ const WITHOUT_BROKER: &[&str] = &[
     "shard/leaders/drain.rs",
     "shard/leaders/failover.rs",
     "shard/leaders/shutdown_transfer.rs",
-    "shard/leaders/pulse.rs",
+    "shard/leaders/watchdog.rs",
     // The parts themselves.
     "shard/cluster_view.rs",
     "shard/disks/directories.rs",

@@ -37,7 +37,7 @@ use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
 use crate::shard::leaders::drain::drain;
 use crate::shard::leaders::{
-    announcements, failover, in_sync, leaderships, pulse, reach, relayed_leaders,
+    announcements, failover, in_sync, leaderships, reach, relayed_leaders, watchdog,
 };
 use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::nodes::{addresses, distances, stale_names, Membership, Nodes};
@@ -200,7 +200,9 @@ fn start_shard_tasks(broker: &Broker) {
     shard.spawn(throttle::follow(broker.clone(), Rc::clone(&limits))).detach();
     shard.spawn(reassignments::follow(broker.clone(), limits)).detach();
     let nodes = broker.nodes().clone();
-    shard.spawn(pulse::watch(shard.clone(), groups(), nodes, broker.metadata().clone())).detach();
+    shard
+        .spawn(watchdog::watch(shard.clone(), groups(), nodes, broker.metadata().clone()))
+        .detach();
     shard.spawn(follower_reads::run(broker.clone())).detach();
     shard.spawn(log_starts::follow(broker.clone())).detach();
     let wal = broker.wal().clone();

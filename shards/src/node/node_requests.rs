@@ -13,7 +13,7 @@ use crate::shard::disks::headroom::{self, Headroom};
 use crate::shard::leaders::announcements::LEADERS;
 use crate::shard::leaders::drain::DRAINING;
 use crate::shard::leaders::failover;
-use crate::shard::leaders::pulse::{HANGS, OVERLOADED};
+use crate::shard::leaders::watchdog::{HANGS, OVERLOADED};
 use crate::shard::nodes::{stale_names, RemoteLeader};
 use crate::shard::rpc::{
     Malformed, OneWay, OneWayId, Reader, Responder, RpcHandler, Trailing, Wire,

@@ -1,7 +1,7 @@
 //! The periods in which this shard could not observe the cluster. One per shard.
 //!
 //! A timer that leads to an action must not run while its own process is paused, or while its node reaches no majority:
-//! the other nodes had no chance to be heard then. `leaders/pulse.rs` calls [`Gaps::look`] several times a second.
+//! the other nodes had no chance to be heard then. `leaders/watchdog.rs` calls [`Gaps::look`] several times a second.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

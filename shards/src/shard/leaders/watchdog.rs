@@ -28,9 +28,9 @@ const LIMIT: Duration = Duration::from_secs(1);
 const OVERLOAD_ROUNDS: u64 = 4;
 
 /// When each shard of the node has last run, in nanoseconds; 0 for one that has not started.
-struct Pulses(Vec<AtomicU64>);
+struct Watchdog(Vec<AtomicU64>);
 
-impl Pulses {
+impl Watchdog {
     fn beat(&self, shard: ShardId, now: Instant) {
         self.0[usize::from(shard.0)].store(now.as_nanos(), Ordering::Relaxed);
     }
@@ -46,18 +46,18 @@ impl Pulses {
 /// Runs for as long as the shard lives.
 pub(crate) async fn watch(shard: Shard, groups: Groups, nodes: Nodes, metadata: Rc<MetadataCache>) {
     let Some(membership) = nodes.membership().cloned() else { return };
-    let pulses =
-        shard.common(|| Arc::new(Pulses((0..shard.count()).map(|_| AtomicU64::new(0)).collect())));
+    let watchdog = shard
+        .common(|| Arc::new(Watchdog((0..shard.count()).map(|_| AtomicU64::new(0)).collect())));
     let mut next_overload_round = 0;
     for round in 0..u64::MAX {
-        pulses.beat(shard.id(), shard.now());
+        watchdog.beat(shard.id(), shard.now());
         nodes.note_running(&metadata.image(), shard.now());
         shard.sleep(INTERVAL).await;
         if round >= next_overload_round && groups.take_overload() {
             next_overload_round = round + OVERLOAD_ROUNDS;
             OVERLOADED.broadcast(&membership.network, &());
         }
-        if pulses.does_any_hang(shard.now()) {
+        if watchdog.does_any_hang(shard.now()) {
             // The others wake the groups that this node leads, and elect new leaders if nobody responds.
             HANGS.broadcast(&membership.network, &());
         }
@@ -70,11 +70,11 @@ mod tests {
 
     #[test]
     fn only_a_shard_that_has_run_can_hang() {
-        let pulses = Pulses(vec![AtomicU64::new(0), AtomicU64::new(0)]);
+        let watchdog = Watchdog(vec![AtomicU64::new(0), AtomicU64::new(0)]);
         let at = |ms| Instant::ZERO + Duration::from_millis(ms);
-        assert!(!pulses.does_any_hang(at(5000)));
-        pulses.beat(ShardId(1), at(5000));
-        assert!(!pulses.does_any_hang(at(6000)));
-        assert!(pulses.does_any_hang(at(6001)));
+        assert!(!watchdog.does_any_hang(at(5000)));
+        watchdog.beat(ShardId(1), at(5000));
+        assert!(!watchdog.does_any_hang(at(6000)));
+        assert!(watchdog.does_any_hang(at(6001)));
     }
 }
