@@ -172,8 +172,10 @@ impl Handlers for NodeRequests {
         let (nodes, now) = (self.broker.nodes(), self.broker.shard().now());
         nodes.departures().note(event.node, event.change, now);
         match event.change {
-            PeerChange::Up => nodes.relapses().note_up(event.node, now),
-            PeerChange::Refused | PeerChange::Silent => nodes.relapses().note_down(event.node, now),
+            PeerChange::Up => nodes.flap_detector().note_up(event.node, now),
+            PeerChange::Refused | PeerChange::Silent => {
+                nodes.flap_detector().note_down(event.node, now)
+            }
             PeerChange::Closed => {}
         }
         match event.change {

@@ -172,7 +172,7 @@ fn successor(
     let is_better = |(it, _): &Heir| it.id == first.id || rank(it.node) < rank(own);
     let probation = |node| match racks.is_empty() {
         true => Duration::ZERO,
-        false => broker.nodes().relapses().probation(node, now),
+        false => broker.nodes().flap_detector().probation(node, now),
     };
     let better = able().filter(is_willing).filter(is_better);
     let settled = progress.settled(better.map(|(it, _)| (it.id, probation(it.node))));

@@ -86,8 +86,9 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
     };
     let mut better: Vec<_> = voters.filter(is_better).collect();
     better.sort_by_key(|(node, _)| racks.rank(*node));
-    let probations =
-        better.iter().map(|(node, replica)| (*replica, nodes.relapses().probation(*node, now)));
+    let probations = better
+        .iter()
+        .map(|(node, replica)| (*replica, nodes.flap_detector().probation(*node, now)));
     let settled = settling
         .settled(probations, now)
         .first()

@@ -8,11 +8,11 @@ pub(crate) mod batch_limits;
 pub(crate) mod clocks;
 pub(crate) mod departures;
 pub(crate) mod distances;
+mod flapping;
 mod gaps;
 mod last_leaders;
 pub(crate) mod links;
 pub mod operator_requests;
-mod relapses;
 pub(crate) mod stale_names;
 pub(crate) mod view;
 
@@ -35,10 +35,10 @@ use super::nodes::addresses::Addresses;
 use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
 use super::nodes::departures::Departures;
+use super::nodes::flapping::FlapDetector;
 use super::nodes::gaps::Gaps;
 use super::nodes::last_leaders::LastLeaders;
 use super::nodes::operator_requests::OperatorRequestHandler;
-use super::nodes::relapses::Relapses;
 use super::nodes::stale_names::StaleNames;
 
 /// What makes a node a member of a cluster of several.
@@ -145,7 +145,7 @@ struct Inner {
     offline: RefCell<BTreeMap<NodeId, BTreeSet<GroupId>>>,
     clocks: Clocks,
     departures: Departures,
-    relapses: Relapses,
+    flap_detector: FlapDetector,
     stale_names: StaleNames,
     slow_disks: SlowDisks,
     headrooms: Headrooms,
@@ -197,7 +197,7 @@ impl Nodes {
             offline: RefCell::default(),
             clocks: Clocks::default(),
             departures: Departures::default(),
-            relapses: Relapses::default(),
+            flap_detector: FlapDetector::default(),
             stale_names: StaleNames::default(),
             slow_disks: SlowDisks::default(),
             headrooms: Headrooms::default(),
@@ -480,8 +480,8 @@ impl Nodes {
         &self.inner.departures
     }
 
-    pub(crate) fn relapses(&self) -> &Relapses {
-        &self.inner.relapses
+    pub(crate) fn flap_detector(&self) -> &FlapDetector {
+        &self.inner.flap_detector
     }
 
     pub(crate) fn slow_disks(&self) -> &SlowDisks {

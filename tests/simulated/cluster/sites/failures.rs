@@ -126,7 +126,7 @@ fn a_site_that_flaps_stops_writes_only_once() {
         trial.assert_led_by(2);
     }
     trial.load.end();
-    // After two relapses it must be in sync for two minutes.
+    // After two more failures it must be in sync for two minutes.
     cluster.sim.run_for(seconds(90));
     trial.assert_led_by(2);
     trial.finish(1, seconds(20));

@@ -31,7 +31,7 @@ fn the_default_holds_for_all_groups_unless_a_topic_has_a_list() {
 }
 
 #[test]
-fn a_site_gets_its_leaders_back_after_thirty_seconds_and_later_after_a_relapse() {
+fn a_site_gets_its_leaders_back_after_thirty_seconds_and_later_after_flapping() {
     let cluster = Plan::new(TRIANGLE_MS).with_topic("fra,lon", 3);
     for probation in [30, 60] {
         cluster.stop(1);

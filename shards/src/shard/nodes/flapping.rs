@@ -18,7 +18,7 @@ const DOUBLINGS_MAX: u32 = 4;
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(1800);
 
 #[derive(Default)]
-pub(crate) struct Relapses(RefCell<BTreeMap<NodeId, History>>);
+pub(crate) struct FlapDetector(RefCell<BTreeMap<NodeId, History>>);
 
 #[derive(Clone, Copy, Default)]
 struct History {
@@ -27,7 +27,7 @@ struct History {
     up_since: Option<Instant>,
 }
 
-impl Relapses {
+impl FlapDetector {
     pub(crate) fn note_up(&self, node: NodeId, now: Instant) {
         self.0.borrow_mut().entry(node).or_default().up_since.get_or_insert(now);
     }
@@ -43,7 +43,7 @@ impl Relapses {
     /// For how long a node must be in sync before it leads again. Zero if it has not failed lately.
     pub(crate) fn probation(&self, node: NodeId, now: Instant) -> Duration {
         let failures = self.0.borrow().get(&node).map_or(0, |history| history.recent(now));
-        let doubled = |relapses: u32| PROBATION * (1 << relapses.min(DOUBLINGS_MAX));
+        let doubled = |flaps: u32| PROBATION * (1 << flaps.min(DOUBLINGS_MAX));
         failures.checked_sub(1).map_or(Duration::ZERO, doubled)
     }
 }
@@ -65,19 +65,19 @@ mod tests {
 
     #[test]
     fn the_probation_doubles_with_each_failure_and_is_forgotten() {
-        let (relapses, node) = (Relapses::default(), NodeId(1));
+        let (flap_detector, node) = (FlapDetector::default(), NodeId(1));
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-        relapses.note_down(node, at(0));
+        flap_detector.note_down(node, at(0));
         for (time, seconds) in (1..).zip([0, 30, 60, 120, 240, 480, 480]) {
-            relapses.note_up(node, at(time));
-            assert_eq!(relapses.probation(node, at(time)).as_secs(), seconds);
+            flap_detector.note_up(node, at(time));
+            assert_eq!(flap_detector.probation(node, at(time)).as_secs(), seconds);
             // It is silent, and then refuses connections.
-            relapses.note_down(node, at(time));
-            relapses.note_down(node, at(time));
+            flap_detector.note_down(node, at(time));
+            flap_detector.note_down(node, at(time));
         }
-        relapses.note_up(node, at(100));
-        assert_eq!(relapses.probation(node, at(1900)), Duration::ZERO);
-        relapses.note_down(node, at(1900));
-        assert_eq!(relapses.probation(node, at(1900)), PROBATION);
+        flap_detector.note_up(node, at(100));
+        assert_eq!(flap_detector.probation(node, at(1900)), Duration::ZERO);
+        flap_detector.note_down(node, at(1900));
+        assert_eq!(flap_detector.probation(node, at(1900)), PROBATION);
     }
 }
