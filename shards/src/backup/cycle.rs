@@ -104,11 +104,11 @@ async fn take_cluster_snapshot(broker: &Broker, id: u64, all: &[NodeId]) -> Opti
         }
     };
     // Every topic of a committed transaction is in these metadata.
-    futures_util::future::join(notes, decided(broker)).await.1
+    futures_util::future::join(notes, committed_state(broker)).await.1
 }
 
-/// The metadata with all that was decided before this call, if this node leads `__meta`.
-pub(super) async fn decided(broker: &Broker) -> Option<State> {
+/// The metadata with all that was committed before this call, if this node leads `__meta`.
+pub(super) async fn committed_state(broker: &Broker) -> Option<State> {
     let controller = broker.controller();
     if broker.nodes().network().is_some() {
         let index = broker.groups().read_index(metadata::META_GROUP).await.ok()?;

@@ -125,7 +125,7 @@ impl Driver<'_> {
         let (broker, store) = (self.broker, self.bucket.store());
         let is_in_doubt = std::mem::replace(&mut self.is_in_doubt, true);
         // Before the restore points are read, so that they include all that this mark knows to be written.
-        let Some(state) = cycle::decided(broker).await else { return Ok(false) };
+        let Some(state) = cycle::committed_state(broker).await else { return Ok(false) };
         self.mark = state.backup_mark().cloned();
         let is_last = |it: &Arc<Catalog>| {
             self.mark.as_ref().is_none_or(|mark| ownership::place(mark, it) == Some(0))

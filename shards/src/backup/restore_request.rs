@@ -22,7 +22,7 @@ use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::{fill, view, Bucket};
 use crate::cluster::protection;
 use crate::config::{BrokerView, TopicConfig};
-use crate::shard::controller::decided::serve_decided;
+use crate::shard::controller::commit_index::await_committed_metadata;
 use crate::shard::Broker;
 
 /// Log filters of users name this target.
@@ -96,7 +96,8 @@ fn never<T>(reason: impl Into<String>) -> Result<T, Refusal> {
 }
 
 pub(super) async fn await_metadata(broker: &Broker) -> Result<(), Refusal> {
-    let current = broker.shard().timeout(Duration::from_secs(10), serve_decided(broker)).await;
+    let current =
+        broker.shard().timeout(Duration::from_secs(10), await_committed_metadata(broker)).await;
     current.map_err(|_| {
         Refusal::Later("the metadata have no leader: a majority of the nodes must run".to_owned())
     })

@@ -8,7 +8,7 @@ use crate::api::diagnosis::node as diagnosis;
 use crate::cluster::membership::dead_nodes;
 use crate::cluster::replica_recovery::outcomes;
 use crate::cluster::{node_tls, stops};
-use crate::shard::controller::decided::DECIDED;
+use crate::shard::controller::commit_index::COMMIT_INDEX;
 use crate::shard::controller::levels::{Release, RELEASE};
 use crate::shard::controller::submission::{propose_here, Caller, PROPOSE};
 use crate::shard::controller::{self, quorum, rebuild};
@@ -30,7 +30,7 @@ impl Feature for Core {
     fn rpcs(&self) -> &'static [RpcHandler] {
         crate::rpcs! { broker;
             PROPOSE, Meta, command => Some(propose_here(&broker, command, Caller::Trusted).await);
-            DECIDED, Meta, () => broker.groups().read_index(META_GROUP).await.ok();
+            COMMIT_INDEX, Meta, () => broker.groups().read_index(META_GROUP).await.ok();
             leader_moves::TRANSFER_LEADERSHIP, Any, wanted => Some(leader_moves::respond_to_transfer_leadership(&broker, wanted).await);
             leader_moves::KEEP, Any, group => leader_moves::respond_to_keep(&broker, group);
             reach::REACH, Meta, request => Some(reach::respond(&broker, request).await);

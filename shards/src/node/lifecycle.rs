@@ -31,7 +31,7 @@ use crate::metrics::monitoring::Monitoring;
 use crate::node::node_requests::{tell_leaders, NodeRequests};
 use crate::queues::Queues;
 use crate::shard::broker::Parts;
-use crate::shard::controller::decided::catch_up;
+use crate::shard::controller::commit_index::catch_up;
 use crate::shard::controller::{opening, rebuild, MetaArchive};
 use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;

@@ -58,7 +58,7 @@ pub(super) async fn write_all(queue: &Rc<Queue>) {
             }
             Err(Obstacle::Unwanted) => {
                 // This shard's metadata may be older than those under which the records were rejected.
-                queue.broker.serve_decided().await;
+                queue.broker.await_committed_metadata().await;
                 if queue.with_config(|config| config.dead_letter_topic().is_some()) {
                     continue;
                 }

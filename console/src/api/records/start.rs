@@ -116,8 +116,8 @@ impl Start {
         let has_partitions = offsets.keys().all(|number| topic.partition(*number).is_some());
         if scope.is_some_and(|it| !it.is_of(topic.id) || !has_partitions) {
             // The node that has written the cursor may have newer metadata than this one.
-            let decided = call.console.broker.serve_decided();
-            call.console.shard().timeout(METADATA_TIMEOUT, decided).await.map_err(|_| {
+            let committed = call.console.broker.await_committed_metadata();
+            call.console.shard().timeout(METADATA_TIMEOUT, committed).await.map_err(|_| {
                 Error::unavailable(
                     "This node cannot confirm that the topic has changed. Try again.",
                 )

@@ -46,7 +46,7 @@ pub(crate) async fn run(broker: Broker) {
         let new = broker.metadata().with_image(|image| new_partitions(&broker, &links, image));
         if !new.is_empty() {
             // An earlier leader may have finished a promotion, and clients may have written since.
-            broker.serve_decided().await;
+            broker.await_committed_metadata().await;
         }
         let new = new.into_iter().filter(|it| it.is_current(&broker));
         links.partitions.borrow_mut().extend(new.map(|it| (it.group, Rc::new(it))));

@@ -84,8 +84,8 @@ async fn of_shard(broker: Broker, (link, only_changing): Request) -> Vec<Report>
     }
     // An earlier leader may have finished the promotion, and clients may have written since.
     let closes = only_changing && led.iter().any(|(mirror, ..)| mirror.stage == Stage::Closing);
-    let closes =
-        closes && broker.shard().timeout(STEP_TIMEOUT, broker.serve_decided()).await.is_ok();
+    let closes = closes
+        && broker.shard().timeout(STEP_TIMEOUT, broker.await_committed_metadata()).await.is_ok();
     let report = async |(mirror, partition, term): &(&Mirror, PartitionRef, Term)| {
         let group = partition.borrow().identity().owner.group;
         let copied = links.partitions.borrow().get(&group).cloned();

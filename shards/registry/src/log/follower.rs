@@ -105,7 +105,9 @@ impl Follower {
     async fn read_on(&self, broker: &Broker) -> Result<Option<bool>> {
         if broker.image().topic(TOPIC).is_none() {
             // Another node may have created it.
-            let Ok(()) = broker.shard().timeout(TIMEOUT / 2, broker.serve_decided()).await else {
+            let Ok(()) =
+                broker.shard().timeout(TIMEOUT / 2, broker.await_committed_metadata()).await
+            else {
                 return Ok(None);
             };
         }

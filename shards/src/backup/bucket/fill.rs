@@ -27,7 +27,7 @@ use crate::config::TopicConfig;
 use crate::partition::control::Control;
 use crate::partition::producers::ActiveProducer;
 use crate::partition::{AppendError, Outcome, Partition, PartitionRef};
-use crate::shard::controller::decided::serve_decided;
+use crate::shard::controller::commit_index::await_committed_metadata;
 use crate::shard::import::Import;
 use crate::shard::Broker;
 
@@ -127,7 +127,7 @@ async fn round(
         }
     };
     // An earlier leader may have finished, and clients may have written since.
-    serve_decided(broker).await;
+    await_committed_metadata(broker).await;
     let unended = BTreeSet::new();
     let mut fill = Fill { broker, bucket, restore, source: &source, problem: None, unended };
     if fill.goes_on() {

@@ -12,7 +12,7 @@ use metadata::{BackupMark, Command, OWNERSHIP_LEVEL};
 use rt::Mutation;
 
 use super::Bucket;
-use crate::shard::controller::decided::serve_decided;
+use crate::shard::controller::commit_index::await_committed_metadata;
 use crate::shard::Broker;
 
 /// A mark keeps so many attempts, whose requests may still take effect.
@@ -106,7 +106,8 @@ async fn by_restore_points(
 }
 
 async fn catch_up(broker: &Broker) -> Result<(), Error> {
-    let caught_up = broker.shard().timeout(METADATA_TIMEOUT, serve_decided(broker)).await;
+    let caught_up =
+        broker.shard().timeout(METADATA_TIMEOUT, await_committed_metadata(broker)).await;
     caught_up.map_err(|_| Error::Unavailable("the metadata has no leader".to_owned()))
 }
 

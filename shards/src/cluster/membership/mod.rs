@@ -21,7 +21,7 @@ use crate::shard::Broker;
 /// The most partitions in one `ReassignPartitions` command, so that it is never too long.
 pub(crate) const REASSIGNED_PARTITIONS_MAX: usize = 1_000;
 
-/// Whether this node leads `__meta`, and all its shards have what earlier leaders have decided. On shard 0.
+/// Whether this node leads `__meta`, and all its shards have what earlier leaders have committed. On shard 0.
 pub fn decides(broker: &Broker) -> bool {
     let status = broker.groups().status(META_GROUP);
     status.is_some_and(|status| status.is_leader && broker.controller().has_published(status.term))

@@ -11,7 +11,7 @@
 //! that it would not be created again. A replica that lacks too much takes over the snapshot of another
 //! node (`controller/snapshots.rs`).
 
-pub(crate) mod decided;
+pub(crate) mod commit_index;
 pub(crate) mod levels;
 pub mod offline;
 pub(crate) mod opening;
@@ -80,7 +80,7 @@ struct Inner {
     reassigned: Option<Placed>,
     leading: bool,
     term: Term,
-    /// Everything is applied that was decided before this node started.
+    /// Everything is applied that was committed before this node started.
     current: bool,
     /// It is when this entry is applied; known once a majority was asked.
     current_from: Option<Index>,
@@ -190,7 +190,7 @@ impl Controller {
         self.inner.borrow_mut().snapshot_threshold = commands;
     }
 
-    /// Resolves when this replica has applied everything that was decided before the node started, or
+    /// Resolves when this replica has applied everything that was committed before the node started, or
     /// cannot. With several voters it takes a majority of them.
     pub async fn ready(&self) -> Result<(), ControllerError> {
         let receiver = {
@@ -293,9 +293,9 @@ impl Controller {
         outcome
     }
 
-    /// A majority has said that everything that was decided before this node started stands up to here
+    /// A majority has said that everything that was committed before this node started stands up to here
     /// in the log. A leader knows it by itself, when it has committed in its own term.
-    pub(crate) fn decided_up_to(&self, index: Index) {
+    pub(crate) fn note_commit_index(&self, index: Index) {
         self.inner.borrow_mut().current_from = Some(index);
         self.inner.borrow_mut().note_current();
         self.changed.notify_one();

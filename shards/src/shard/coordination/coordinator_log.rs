@@ -24,7 +24,7 @@ use wal::{Term, Wal};
 use crate::config::group_settings::{DeadLetterTarget, GroupSettings};
 use crate::config::Settings;
 use crate::partition::{self, confirm_leader, epoch_of, Identity, Outcome, PartitionRef, Wait};
-use crate::shard::controller::decided::serve_decided;
+use crate::shard::controller::commit_index::await_committed_metadata;
 use crate::shard::coordination::markers::Markers;
 use crate::shard::nodes::Nodes;
 use crate::shard::Broker;
@@ -167,7 +167,8 @@ impl Broker {
         if identity.is_internal() {
             let (term, wal) = (partition.borrow().term(), self.wal().clone());
             let broker = self.clone();
-            let waiting: LocalFuture<()> = Box::pin(async move { serve_decided(&broker).await });
+            let waiting: LocalFuture<()> =
+                Box::pin(async move { await_committed_metadata(&broker).await });
             let log = InternalPartition {
                 partition,
                 term,

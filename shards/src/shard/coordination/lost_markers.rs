@@ -149,7 +149,8 @@ async fn inquire(broker: &Broker, doubts: &[(PartitionRef, Doubt)]) -> Vec<Optio
     let mut fates: Vec<Option<Fate>> = (0..doubts.len()).map(fate).collect();
     if fates.contains(&Some(Fate::UnknownProducer)) {
         // With outdated metadata, this shard may not have asked all coordinators.
-        let is_current = broker.shard().timeout(INTERVAL, broker.serve_decided()).await.is_ok();
+        let is_current =
+            broker.shard().timeout(INTERVAL, broker.await_committed_metadata()).await.is_ok();
         if !is_current || homes(broker) != asked {
             fates.iter_mut().for_each(|it| *it = it.filter(|it| *it != Fate::UnknownProducer));
         }

@@ -20,7 +20,7 @@ const FULL_PAUSE: Duration = Duration::from_millis(5);
 
 /// All steps fail with [`AppendError::NotLeader`] once the term or the import has ended.
 ///
-/// The caller must have awaited [`Broker::serve_decided`] in this term. Otherwise the import may have ended under
+/// The caller must have awaited [`Broker::await_committed_metadata`] in this term. Otherwise the import may have ended under
 /// an earlier leader, and clients may have written since.
 pub struct Import<'a> {
     pub broker: &'a Broker,

@@ -1,4 +1,4 @@
-//! How a node learns how far the log of `__meta` is decided, so that it serves no old metadata.
+//! How a node learns how far the log of `__meta` is committed, so that it serves no old metadata.
 //!
 //! The leader responds only with the consent of a majority.
 
@@ -12,27 +12,30 @@ use wal::Index;
 use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::{Broker, META_SHARD};
 
-/// A node that does not lead `__meta` rejects it.
-pub(crate) const DECIDED: Rpc<(), Index> = Rpc::binary(RpcId::CommitIndex);
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::shard::controller::decided";
 
-/// Between two attempts to learn how far the log is decided, and the time for one.
+/// A node that does not lead `__meta` rejects it.
+pub(crate) const COMMIT_INDEX: Rpc<(), Index> = Rpc::binary(RpcId::CommitIndex);
+
+/// Between two attempts to learn how far the log is committed, and the time for one.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a node that cannot serve says why.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Finds out how far the metadata was decided when this node started, if it follows: until it has applied
+/// Finds out how far the metadata was committed when this node started, if it follows: until it has applied
 /// that much, its metadata may be old. On shard 0 only.
 pub(crate) async fn catch_up(broker: Broker) {
     let controller = broker.controller();
     let mut report_at = broker.shard().now() + REPORT_INTERVAL;
     while !controller.is_current() {
-        if let Some(index) = ask_decided(&broker).await {
-            return controller.decided_up_to(index);
+        if let Some(index) = request_commit_index(&broker).await {
+            return controller.note_commit_index(index);
         }
         if broker.shard().now() >= report_at {
             report_at = broker.shard().now() + REPORT_INTERVAL;
-            tracing::warn!(
+            tracing::warn!(target: LOG_TARGET,
                 "this node waits for a leader of the metadata: a majority of the cluster's nodes must run"
             );
         }
@@ -40,14 +43,14 @@ pub(crate) async fn catch_up(broker: Broker) {
     }
 }
 
-/// Resolves when this shard serves all metadata that were decided on any node before this call.
-pub(crate) async fn serve_decided(broker: &Broker) {
+/// Resolves when this shard serves all metadata that were committed on any node before this call.
+pub(crate) async fn await_committed_metadata(broker: &Broker) {
     if broker.nodes().network().is_none() {
         return;
     }
     let version = broker.call(META_SHARD, |broker| async move {
         let index = loop {
-            match ask_decided(&broker).await {
+            match request_commit_index(&broker).await {
                 Some(index) => break index,
                 None => broker.shard().sleep(CATCH_UP_PAUSE).await,
             }
@@ -64,13 +67,13 @@ pub(crate) async fn serve_decided(broker: &Broker) {
 }
 
 impl Broker {
-    /// Resolves when this shard serves all metadata that were decided on any node before this call.
-    pub async fn serve_decided(&self) {
-        serve_decided(self).await;
+    /// Resolves when this shard serves all metadata that were committed on any node before this call.
+    pub async fn await_committed_metadata(&self) {
+        await_committed_metadata(self).await;
     }
 }
 
-async fn ask_decided(broker: &Broker) -> Option<Index> {
+async fn request_commit_index(broker: &Broker) -> Option<Index> {
     let leader = match broker.groups().read_index(META_GROUP).await {
         Ok(index) => return Some(index),
         Err(ReadError::NotLeader { leader }) => leader?,
@@ -79,7 +82,7 @@ async fn ask_decided(broker: &Broker) -> Option<Index> {
     let node = broker.cluster().node_of(META_GROUP, leader)?;
     let place = Place::Shard(META_SHARD);
     let network = broker.nodes().network()?;
-    DECIDED.send(network, node, place, &(), CATCH_UP_TIMEOUT).await.ok()
+    COMMIT_INDEX.send(network, node, place, &(), CATCH_UP_TIMEOUT).await.ok()
 }
 
 #[cfg(test)]
@@ -88,6 +91,6 @@ mod tests {
 
     #[test]
     fn the_rpc_keeps_its_bytes() {
-        DECIDED.response.assert_bytes(&Index(7), "0700000000000000");
+        COMMIT_INDEX.response.assert_bytes(&Index(7), "0700000000000000");
     }
 }
