@@ -431,7 +431,7 @@ fn placement_does_no_io() {
     report(problems);
 }
 
-/// The timers of the storage, by file and argument. None of them paces I/O, as only `rt::disk` may.
+/// The timers of the storage, by file and argument. None of them throttles I/O, as only `rt::disk` may.
 const STORAGE_TIMERS: &[(&str, &[&str])] = &[
     // Further attempts after a full disk or an error.
     ("wal/src/read_errors.rs", &["RETRY_PAUSE"]),
@@ -463,7 +463,7 @@ const STORAGE_TIMERS: &[(&str, &[&str])] = &[
 ];
 
 #[test]
-fn only_the_scheduler_paces_the_disks() {
+fn only_the_scheduler_throttles_the_disks() {
     let is_storage = |name: &str| {
         let directories = ["wal/src/", "shards/log/src/", "shards/src/shard/replicas/"];
         directories.iter().any(|directory| name.starts_with(directory)) && !is_test_file(name)

@@ -19,7 +19,7 @@ use rt::Either;
 
 use crate::frames::{Ended, Expected, FrameReader, Idleness};
 use crate::header::{self, RequestHeader};
-use crate::limits::{Charge, Network, Pace};
+use crate::limits::{ArrivalSpeed, Charge, Network};
 use crate::listener::Listener;
 use crate::login::{note_unwanted, Login};
 use crate::moving::{Departure, Moving};
@@ -562,7 +562,10 @@ impl Connection {
     /// of its frame, and returns it. Waits for space in the budget first if they are very many.
     async fn afford(&self, charge: &mut Charge, elements: u32, is_produce: bool) -> usize {
         if elements > ELEMENTS_FREE {
-            self.network.memory.wait_for_space(charge, Pace::Prompt, || self.is_idle()).await;
+            self.network
+                .memory
+                .wait_for_space(charge, ArrivalSpeed::Prompt, || self.is_idle())
+                .await;
         } else if !is_produce || elements <= PRODUCE_ELEMENTS_FREE {
             return 0;
         }
@@ -640,7 +643,7 @@ impl Connection {
             let timed = self.sample_socket(&written[0]);
             self.send(responses.take(), bytes, has_state).await;
             let now = self.shard.now();
-            self.note_pace(&written[0], now);
+            self.note_speed(&written[0], now);
             if let Some((api, since)) = timed {
                 let time = self.receive_time.get() + now.saturating_since(since);
                 self.network.phases.record(api, Phase::Socket, time);

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::header::{self, HeaderError};
-use crate::limits::{Charge, Network, Pace};
+use crate::limits::{ArrivalSpeed, Charge, Network};
 use crate::moving::Departure;
 use crate::stats::add;
 use crate::tls::Transport;
@@ -62,7 +62,7 @@ const LOOK_AHEAD_BYTES: usize = 64;
 const SHARING_FRAMES: usize = 16;
 /// Frames above this wait for space in the shard's memory budget.
 pub(crate) const LARGE_FRAME_BYTES: usize = 16 * 1024;
-/// A large frame trickles once it is this far behind a steady pace that completes it in [`PROMPT_FRAME`].
+/// A large frame trickles once it is this far behind a steady speed that completes it in [`PROMPT_FRAME`].
 /// With less, one retransmission would put a fast client behind the slow ones; with more, those would
 /// take much of the prompt producers' reserve.
 const TRICKLES_AFTER: Duration = Duration::from_millis(250);
@@ -91,9 +91,9 @@ pub(crate) struct FrameReader {
     buffer: BytesMut,
     /// The memory of the buffer, including what is reserved for the present frame.
     charge: Charge,
-    /// Of the present large frame. It begins at the pace of the last one, because a slow line may
+    /// Of the present large frame. It begins at the speed of the last one, because a slow line may
     /// pass the first bytes of each frame in a burst.
-    pace: Pace,
+    speed: ArrivalSpeed,
     /// How long the present frame has waited for memory, and when it last did.
     memory_wait: Duration,
     resumed: rt::Instant,
@@ -134,7 +134,7 @@ impl FrameReader {
             network: network.clone(),
             buffer: BytesMut::new(),
             charge: network.memory.charge_for_requests(),
-            pace: Pace::Prompt,
+            speed: ArrivalSpeed::Prompt,
             memory_wait: Duration::ZERO,
             resumed: rt::Instant::ZERO,
             last_frame_bytes: 0,
@@ -170,7 +170,7 @@ impl FrameReader {
 
     /// Sets whether the next frames count for a slow producer.
     pub(crate) fn set_slow(&mut self, is_slow: bool) {
-        self.charge.set_slow(is_slow || self.pace == Pace::Trickle);
+        self.charge.set_slow(is_slow || self.speed == ArrivalSpeed::Trickle);
     }
 
     /// Keeps only the bytes that have arrived, and lets the next read be short. For a long wait.
@@ -232,9 +232,9 @@ impl FrameReader {
         self.receive_time =
             started.map_or(Duration::ZERO, |at| self.shard.now().saturating_since(at));
         if whole > LARGE_FRAME_BYTES && self.receive_time < PROMPT_FRAME {
-            self.pace = Pace::Prompt;
+            self.speed = ArrivalSpeed::Prompt;
         }
-        self.last_frame_bytes = if self.pace == Pace::Prompt { whole } else { 0 };
+        self.last_frame_bytes = if self.speed == ArrivalSpeed::Prompt { whole } else { 0 };
         self.buffer.advance(LENGTH_BYTES);
         let frame = self.buffer.split_to(length as usize).freeze();
         self.charge.set(whole + self.buffer.len());
@@ -323,13 +323,13 @@ impl FrameReader {
     async fn await_space(&mut self, whole: usize, idleness: &impl Idleness) -> Duration {
         let Network { memory, stats, .. } = &self.network;
         let is_modest = || whole <= self.network.fair_share_bytes() && !memory.is_short();
-        if whole <= LARGE_FRAME_BYTES || memory.has_space(self.pace) || is_modest() {
+        if whole <= LARGE_FRAME_BYTES || memory.has_space(self.speed) || is_modest() {
             return Duration::ZERO;
         }
-        let (pace, since) = (self.pace, self.shard.now());
+        let (speed, since) = (self.speed, self.shard.now());
         // No prompt frame may wait for the overdraft while its holder waits for an earlier request.
-        let may_overdraw = || pace == Pace::Trickle || idleness.is_idle();
-        memory.wait_for_space(&mut self.charge, pace, may_overdraw).await;
+        let may_overdraw = || speed == ArrivalSpeed::Trickle || idleness.is_idle();
+        memory.wait_for_space(&mut self.charge, speed, may_overdraw).await;
         self.resumed = self.shard.now();
         let waited = self.resumed.saturating_since(since);
         self.memory_wait += waited;
@@ -345,7 +345,7 @@ impl FrameReader {
             let now = self.shard.now();
             let waited = now.saturating_since(started);
             let mut timeout = self.timeout(waited)?.min(self.network.limits.stall_when_short);
-            if is_large && self.pace == Pace::Prompt {
+            if is_large && self.speed == ArrivalSpeed::Prompt {
                 let left = self.prompt_time_left(now, waited, whole);
                 if left.is_zero() {
                     self.begin_trickle();
@@ -363,7 +363,7 @@ impl FrameReader {
                 Ok(Err(error)) => return Err(Ended::Io(error)),
                 Err(rt::Elapsed)
                     if is_large
-                        && self.pace == Pace::Trickle
+                        && self.speed == ArrivalSpeed::Trickle
                         && self.network.memory.is_wanted() =>
                 {
                     return Err(Ended::Stalled);
@@ -390,7 +390,7 @@ impl FrameReader {
     #[cold]
     fn begin_trickle(&mut self) {
         let have = self.buffer.len();
-        self.pace = Pace::Trickle;
+        self.speed = ArrivalSpeed::Trickle;
         self.set_slow(true);
         // A longer buffer has reserved about as much as it holds, and its copy would delay the shard.
         if have < READ_AHEAD_MAX_BYTES && self.expected == Expected::Request {
@@ -409,11 +409,11 @@ impl FrameReader {
     /// a small buffer.
     fn growth_bytes(&self, whole: usize) -> usize {
         let have = self.buffer.len();
-        let expected = match self.pace {
-            Pace::Prompt => self.last_frame_bytes,
-            Pace::Trickle if self.network.memory.has_plenty(whole) => 0,
+        let expected = match self.speed {
+            ArrivalSpeed::Prompt => self.last_frame_bytes,
+            ArrivalSpeed::Trickle if self.network.memory.has_plenty(whole) => 0,
             // Frames that all grew in small steps would all wait before any of them is complete.
-            Pace::Trickle => READ_AHEAD_MAX_BYTES,
+            ArrivalSpeed::Trickle => READ_AHEAD_MAX_BYTES,
         };
         whole.saturating_sub(have).clamp(1, expected.max(have).max(FIRST_GROWTH_BYTES))
     }

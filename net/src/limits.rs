@@ -254,19 +254,19 @@ struct Shared {
     of_slow: Cell<usize>,
     /// Counts what is used beyond `max_bytes`.
     pool: OnceCell<Pool>,
-    /// By [`Pace`].
+    /// By [`ArrivalSpeed`].
     lanes: [Lane; 2],
 }
 
 /// How fast a frame arrives.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum ArrivalSpeed {
     Prompt,
     /// It may use only the memory of slow producers.
     Trickle,
 }
 
-/// Each pace has its own waiters, so that a prompt request does not wake hundreds of slow frames.
+/// Each speed has its own waiters, so that a prompt request does not wake hundreds of slow frames.
 #[derive(Default)]
 struct Lane {
     overdrawn: Cell<bool>,
@@ -345,7 +345,7 @@ impl MemoryBudget {
 
     /// Resolves when a charge shrinks while the budget is short or needs backpressure.
     pub(crate) async fn freed(&self) {
-        self.lane(Pace::Prompt).freed.notified().await;
+        self.lane(ArrivalSpeed::Prompt).freed.notified().await;
     }
 
     /// Whether a quarter of the budget is used. Fetches then keep no records that they cannot send.
@@ -375,7 +375,7 @@ impl MemoryBudget {
     /// the actual size afterwards.
     pub async fn grant(&self, wanted: usize) -> Charge {
         loop {
-            let notified = self.lane(Pace::Prompt).freed.notified();
+            let notified = self.lane(ArrivalSpeed::Prompt).freed.notified();
             // Batches that wait for a full log can use the budget up, and must not stop consumers.
             let of_responses = self.used_bytes() - self.shared.of_requests.get();
             let reserve = (self.shared.max_bytes / RESERVE_SHARE).saturating_sub(of_responses);
@@ -388,30 +388,30 @@ impl MemoryBudget {
     }
 
     /// Waits until a frame may be read further: there is space, or `charge` has an overdraft, or it
-    /// gets that of its pace, which is possible while `may_overdraw` returns true.
+    /// gets that of its speed, which is possible while `may_overdraw` returns true.
     pub(crate) async fn wait_for_space(
         &self,
         charge: &mut Charge,
-        pace: Pace,
+        speed: ArrivalSpeed,
         may_overdraw: impl Fn() -> bool,
     ) {
-        let lane = self.lane(pace);
-        while !charge.is_overdraft() && !self.has_space(pace) {
+        let lane = self.lane(speed);
+        while !charge.is_overdraft() && !self.has_space(speed) {
             if !lane.overdrawn.get() && may_overdraw() {
                 lane.overdrawn.set(true);
-                charge.overdraft = Some(pace);
+                charge.overdraft = Some(speed);
                 return;
             }
             lane.freed.notified().await;
         }
     }
 
-    pub(crate) fn has_space(&self, pace: Pace) -> bool {
-        !self.is_short() && (pace == Pace::Prompt || !self.needs_backpressure())
+    pub(crate) fn has_space(&self, speed: ArrivalSpeed) -> bool {
+        !self.is_short() && (speed == ArrivalSpeed::Prompt || !self.needs_backpressure())
     }
 
-    fn lane(&self, pace: Pace) -> &Lane {
-        &self.shared.lanes[pace as usize]
+    fn lane(&self, speed: ArrivalSpeed) -> &Lane {
+        &self.shared.lanes[speed as usize]
     }
 }
 
@@ -429,7 +429,7 @@ const GRANT_MIN_BYTES: usize = 1024 * 1024;
 pub struct Charge {
     budget: MemoryBudget,
     bytes: usize,
-    overdraft: Option<Pace>,
+    overdraft: Option<ArrivalSpeed>,
     is_request: bool,
     is_slow: bool,
 }
@@ -451,7 +451,7 @@ impl Charge {
 
     /// Lets another request have the overdraft, even if the budget is still used up.
     pub(crate) fn return_overdraft(&mut self) {
-        if let Some(lane) = self.overdraft.take().map(|pace| self.budget.lane(pace)) {
+        if let Some(lane) = self.overdraft.take().map(|speed| self.budget.lane(speed)) {
             assert!(lane.overdrawn.replace(false), "only its holder returns an overdraft");
             lane.freed.notify_all();
         }
@@ -471,9 +471,9 @@ impl Charge {
         let less = bytes < self.bytes;
         self.bytes = bytes;
         if is_awaited && less {
-            self.budget.lane(Pace::Prompt).freed.notify_all();
-            if self.budget.has_space(Pace::Trickle) {
-                self.budget.lane(Pace::Trickle).freed.notify_all();
+            self.budget.lane(ArrivalSpeed::Prompt).freed.notify_all();
+            if self.budget.has_space(ArrivalSpeed::Trickle) {
+                self.budget.lane(ArrivalSpeed::Trickle).freed.notify_all();
             }
         }
     }
@@ -541,7 +541,7 @@ mod tests {
         let full = budget.charge(10);
         let (mut first, mut second) = (budget.charge(0), budget.charge(0));
         let ready = |charge: &mut Charge, may| {
-            let space = budget.wait_for_space(charge, Pace::Prompt, || may);
+            let space = budget.wait_for_space(charge, ArrivalSpeed::Prompt, || may);
             std::pin::pin!(space).poll(&mut Context::from_waker(Waker::noop())).is_ready()
         };
         assert!(!ready(&mut first, false), "not while another request must be answered first");

@@ -85,7 +85,7 @@ struct Inner {
     tick: Duration,
     driver: RefCell<Driver>,
     catch_up: RefCell<CatchUp>,
-    /// When the pace of catching up is reconsidered.
+    /// When the throttle for catching up is reconsidered.
     catch_up_at: Cell<Instant>,
     watches_overtaken: Cell<bool>,
     overload: ticks::Overload,

@@ -169,7 +169,7 @@ impl Connection {
     }
 
     /// Event: responses were written, of which this is the oldest.
-    pub(super) fn note_pace(&self, oldest: &Entry, now: rt::Instant) {
+    pub(super) fn note_speed(&self, oldest: &Entry, now: rt::Instant) {
         if oldest.api.key == ApiKey::Produce {
             let is_late = now.saturating_since(oldest.started) >= SLOW_RESPONSE;
             let is_slow = self.context.was_refused.take() || is_late;

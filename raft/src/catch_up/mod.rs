@@ -158,12 +158,12 @@ mod tests {
     /// `steps` gets the ration at a time in milliseconds, just after a commit.
     fn check(steps: impl Fn(&mut dyn FnMut(u64, Backlog) -> Ration) + 'static) {
         rt::sim::run(1, |shard| async move {
-            let mut pace = CatchUp::new(&shard, &DriverOptions::default());
-            assert_eq!(pace.ration(shard.now(), Backlog::default()), Ration::Unlimited);
+            let mut throttle = CatchUp::new(&shard, &DriverOptions::default());
+            assert_eq!(throttle.ration(shard.now(), Backlog::default()), Ration::Unlimited);
             steps(&mut |ms, backlog| {
                 let now = shard.now() + Duration::from_millis(1 + ms);
-                pace.committed(now);
-                pace.ration(now, backlog)
+                throttle.committed(now);
+                throttle.ration(now, backlog)
             });
         });
     }

@@ -22,12 +22,12 @@ mod archived;
 mod checksums;
 pub(super) mod claims;
 mod elections;
+mod flow_control;
 mod install;
 mod membership;
 mod messages;
 mod output;
 mod oversized;
-mod pace;
 mod proofs;
 mod quiescence;
 mod reads;
@@ -50,10 +50,10 @@ use wal::{FrameNumber, HardState, Index, Owner, RecordRef, ReplicaId, Term};
 
 use self::archived::Fetches;
 pub(crate) use self::archived::WantedEntries;
+pub(crate) use self::flow_control::Load;
 use self::install::Install;
 use self::messages::Held;
 use self::output::InFlight;
-pub(crate) use self::pace::Load;
 use self::quiescence::{Quiescence, Received};
 use self::reads::Reads;
 use self::receipts::Receipts;
@@ -133,7 +133,7 @@ pub(crate) struct Group {
     fetches: Fetches,
     /// This group's part of the shard's load.
     load: Load,
-    is_paced: bool,
+    is_throttled: bool,
     reads: Reads,
     receipts: Receipts,
     recent: Recent,
@@ -220,7 +220,7 @@ impl Group {
             flushed: applied,
             fetches: Fetches::default(),
             load: Load::default(),
-            is_paced: false,
+            is_throttled: false,
             reads: Reads::default(),
             receipts: Receipts::default(),
             recent: Recent::default(),
@@ -293,7 +293,7 @@ impl Group {
             || with_this(load.uncommitted_bytes) > options.shard_uncommitted_max_bytes;
         let is_data = proposal.kind == EntryKind::Data;
         let lacks_memory = is_data
-            && length > pace::SHORT_ENTRY_BYTES
+            && length > flow_control::SHORT_ENTRY_BYTES
             && load.uncommitted_bytes > options.memory_max_bytes.saturating_add(load.spilled_bytes);
         if (waiting_bytes > 0 && is_full) || lacks_memory {
             return Err(ProposeError::TooMuchUncommitted);
@@ -434,7 +434,7 @@ impl Group {
         }
         self.forget_pending(iteration.effects);
         self.announce(iteration.effects);
-        if self.pace(iteration) {
+        if self.apply_flow_control(iteration) {
             self.drain(iteration)?;
         }
         if self.is_unusual || self.flushed > self.log().checkpoint() || self.log().needs_archive() {

@@ -393,7 +393,7 @@ impl Store {
     }
 
     /// Waits for as long as a request makes progress. An upload may stand still for as long as it has been moving,
-    /// because the socket's buffer drains at the same pace.
+    /// because the socket's buffer drains at the same rate.
     async fn watch<T>(
         &self,
         operation: Operation,

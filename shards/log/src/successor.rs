@@ -13,7 +13,7 @@ use bytes::{Bytes, BytesMut};
 use net::batch::{Batch, BatchError, BatchHeader};
 use wal::{Index, Term};
 
-use super::compaction::{swap_segments, Compacted, Pace, SegmentWriter, Space};
+use super::compaction::{swap_segments, Compacted, SegmentWriter, Space, Throttle};
 use super::epochs::{EpochList, EpochStart};
 use super::partition::{PartitionInner, PartitionLog, Strays};
 use super::read::{ReadError, ReadRequest};
@@ -218,10 +218,11 @@ impl PartitionLog {
         // Even if there are none: a later segment swap would have removed aborted transactions from the producers.
         let rest = old(next, 0).await.map_err(io::Error::other)?;
         let mut source = Source { old, next, end, rest, is_first: true };
-        let (mut batch, mut pace) = (source.next().await?, Pace::new(context, limits.bytes_per_s));
+        let (mut batch, mut throttle) =
+            (source.next().await?, Throttle::new(context, limits.bytes_per_s));
         while batch.is_some() {
             context.files.make_dir(&log.identity).await?;
-            let mut writer = SegmentWriter::new(log, late_debt(pace.lateness()));
+            let mut writer = SegmentWriter::new(log, late_debt(throttle.lateness()));
             while let Some(fitting) = batch.take_if(|batch| writer.fits(&batch.header)) {
                 self.check_present()?;
                 let BatchHeader { base_offset, partition_leader_epoch, .. } = fitting.header;
@@ -234,7 +235,7 @@ impl PartitionLog {
                     return Err(no_space(beginning));
                 }
                 writer.append(&fitting).await?;
-                pace.after(fitting.bytes.len() as u64).await;
+                throttle.after(fitting.bytes.len() as u64).await;
                 batch = source.next().await?;
             }
             let segment = writer.finish(Ok(()), context.shard.wall_ms()).await?;

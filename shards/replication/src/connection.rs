@@ -73,7 +73,7 @@ impl Connection<'_> {
     }
 
     async fn read(&self, sink: &impl Sink) -> Ended {
-        let (_, silence) = self.pace();
+        let (_, silence) = self.keepalive_times();
         let mut reader = Reader::new();
         let mut yielder = rt::Yielder::new(self.shard, TURN_MAX_BYTES);
         loop {
@@ -109,7 +109,7 @@ impl Connection<'_> {
     }
 
     async fn write(&self, sink: &impl Sink) -> Ended {
-        let (ping_every, silence) = self.pace();
+        let (ping_every, silence) = self.keepalive_times();
         let mut next_ping = if self.is_ours { self.shard.now() } else { Instant::FAR };
         let mut batch = Batch::default();
         self.wire.defer_short_writes();
@@ -136,7 +136,7 @@ impl Connection<'_> {
 
     /// The interval of pings, and the silence after which the connection is closed. A peer that is declared
     /// silent may still hear this node, which then tells it that it leads no longer.
-    fn pace(&self) -> (Duration, Duration) {
+    fn keepalive_times(&self) -> (Duration, Duration) {
         match self.purpose {
             Purpose::Heartbeat => (self.limits.beat_every, self.limits.silent_after * 3 / 2),
             _ => (self.limits.ping_every, self.limits.idle_max),

@@ -25,8 +25,8 @@ use super::documents::{Cancellation, Reassignment, Rebalance, Transfers};
 use super::{json, leader_requests, parameters};
 use crate::cluster::balancer::ExcludedTopics;
 use crate::cluster::membership::budget::Reassignments;
-use crate::cluster::membership::{pace, standing_by, REASSIGNED_PARTITIONS_MAX};
-use crate::cluster::placement::planner::{self, Facts, Goal, Load, Pace};
+use crate::cluster::membership::{reassignment_throttle, standing_by, REASSIGNED_PARTITIONS_MAX};
+use crate::cluster::placement::planner::{self, Facts, Goal, Load, Mode};
 use crate::cluster::placement::Budget;
 use crate::config::spare_replicas::{unmarking, SHOWN_REPLICAS};
 use crate::shard::nodes::view::{NodeView, Reason};
@@ -78,7 +78,7 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpResponse, SubmitErro
     let planning = broker.shard().blocking(move || {
         let (able, full) = (&able, &full);
         let facts = Facts { image: &seen, settings: &settings, loads: &loads, able, full, budget };
-        (planner::plan(facts, &goals, Pace::AtOnce), loads)
+        (planner::plan(facts, &goals, Mode::AtOnce), loads)
     });
     let (planned, loads) =
         planning.await.map_err(|error| SubmitError::Unavailable(error.to_string()))?;
@@ -98,7 +98,8 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpResponse, SubmitErro
             standing_by::take(broker, node, StandByStep::End).await?;
         }
         // The controller needs a few seconds to lift the limit of reassignments that have ended.
-        if let Some(bytes_per_second) = asked.rate.or(pace::is_unused(&broker.image()).then_some(0))
+        if let Some(bytes_per_second) =
+            asked.rate.or(reassignment_throttle::is_unused(&broker.image()).then_some(0))
         {
             broker.submit(Command::LimitReassignments { bytes_per_second }).await?;
         }
@@ -166,8 +167,10 @@ fn describe(
 
 async fn cancel(broker: &Broker) -> Result<HttpResponse, SubmitError> {
     let image = broker.image();
-    let partitions =
-        image.topics().flat_map(|topic| &topic.partitions).filter(|it| pace::changes_nodes(it));
+    let partitions = image
+        .topics()
+        .flat_map(|topic| &topic.partitions)
+        .filter(|it| reassignment_throttle::changes_nodes(it));
     let free = partitions
         .filter(|it| !it.replicas.iter().any(|replica| image.is_decommissioning(replica.node)));
     let reassignments: Reassignments =

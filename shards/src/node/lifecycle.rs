@@ -21,7 +21,8 @@ use crate::api::share::create_dead_letter_topic;
 use crate::api::topics::listings::Listings;
 use crate::cluster::balancer::Balancer;
 use crate::cluster::membership::{
-    dead_nodes, decommissioning, growth, members, overflow, pace, racks, reassignments, standing_by,
+    dead_nodes, decommissioning, growth, members, overflow, racks, reassignment_throttle,
+    reassignments, standing_by,
 };
 use crate::cluster::replica_recovery::{failed_reads, rereplication};
 use crate::cluster::stops;
@@ -229,7 +230,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(distances::watch(broker.clone())).detach();
     shard.spawn(synced::watch(broker.clone())).detach();
     shard.spawn(standing_by::follow(broker.clone())).detach();
-    shard.spawn(pace::lift_when_done(broker.clone())).detach();
+    shard.spawn(reassignment_throttle::lift_when_done(broker.clone())).detach();
     if broker.options().replica_recovery.repair_racks {
         shard.spawn(racks::follow(broker.clone())).detach();
     }

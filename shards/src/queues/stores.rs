@@ -21,8 +21,8 @@ use crate::shard::Broker;
 /// A call takes no further window beyond this size. The longest window has about 730 KB.
 pub(super) const CALL_BYTES: usize = replication::CALL_MAX_BYTES / 4;
 /// A shard sends longer stores of sparse windows at 10 MB/s together, so that it and the coordinators have time for others.
-const PACED_BYTES: usize = 16 << 10;
-const PACE_PER_BYTE: Duration = Duration::from_nanos(100);
+const UNTHROTTLED_MAX_BYTES: usize = 16 << 10;
+const THROTTLE_TIME_PER_BYTE: Duration = Duration::from_nanos(100);
 
 /// A queue, and the version and the serial number that a call carries.
 type Sent = (Rc<Queue>, u64, u64);
@@ -32,7 +32,7 @@ pub(super) struct Stores {
     /// By coordinator partition. An entry exists while its task runs.
     waiting: RefCell<BTreeMap<GroupId, VecDeque<Rc<Queue>>>>,
     /// When the next long window may be stored.
-    paced_until: Cell<Instant>,
+    throttled_until: Cell<Instant>,
 }
 
 impl Stores {
@@ -41,14 +41,15 @@ impl Stores {
             return;
         }
         let bytes = queue.stored_bytes.get();
-        if bytes <= PACED_BYTES || !queue.settings().rules.is_sparse() {
+        if bytes <= UNTHROTTLED_MAX_BYTES || !queue.settings().rules.is_sparse() {
             return self.enqueue(queue);
         }
-        let (paced, at) = (queue.clone(), self.paced_until.get().max(queue.broker.shard().now()));
-        self.paced_until.set(at + PACE_PER_BYTE * bytes as u32);
+        let (throttled, at) =
+            (queue.clone(), self.throttled_until.get().max(queue.broker.shard().now()));
+        self.throttled_until.set(at + THROTTLE_TIME_PER_BYTE * bytes as u32);
         let later = async move {
-            paced.broker.shard().sleep_until(at).await;
-            paced.queues.stores.enqueue(&paced);
+            throttled.broker.shard().sleep_until(at).await;
+            throttled.queues.stores.enqueue(&throttled);
         };
         queue.broker.shard().spawn(later).detach();
     }

@@ -101,7 +101,7 @@ impl ClusterClient {
     }
 
     /// The pause between two requests of a steady load.
-    pub async fn pace(&self, history: &Shared, pause: Duration) {
+    pub async fn pause_between_requests(&self, history: &Shared, pause: Duration) {
         if !history.borrow().is_light {
             return self.shard.sleep(pause).await;
         }
@@ -144,7 +144,7 @@ pub async fn write(client: ClusterClient, history: Shared, number: usize) {
     let shared = history.clone();
     let mut writer = Writer { client, history, number, partition, producer, window };
     while writer.pump().await.is_err() {
-        writer.client.pace(&shared, PAUSE).await;
+        writer.client.pause_between_requests(&shared, PAUSE).await;
     }
     shared.borrow_mut().finished += 1;
 }
@@ -178,7 +178,12 @@ impl Writer {
             let told = &response.responses[0].partition_responses[0];
             self.on_response(leader, told.error_code, told.base_offset)?;
             sent -= 1;
-            self.client.pace(&self.history, Duration::from_micros(shard.random() % 100_000)).await;
+            self.client
+                .pause_between_requests(
+                    &self.history,
+                    Duration::from_micros(shard.random() % 100_000),
+                )
+                .await;
         }
     }
 
@@ -248,7 +253,7 @@ pub async fn read(client: ClusterClient, history: Shared, partitions: usize) {
             }
         }
         let pause_us = client.shard.random() % 200_000;
-        client.pace(&history, Duration::from_micros(pause_us)).await;
+        client.pause_between_requests(&history, Duration::from_micros(pause_us)).await;
     }
 }
 
@@ -267,7 +272,7 @@ pub async fn measure(client: ClusterClient, history: Shared, partitions: usize) 
                 ));
             }
         }
-        client.pace(&history, PAUSE).await;
+        client.pause_between_requests(&history, PAUSE).await;
     }
 }
 
@@ -282,7 +287,7 @@ pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
             .ok()
             .and_then(|response| usize::try_from(response.coordinators[0].node_id.0).ok());
         let Some(coordinator) = found else {
-            client.pace(&history, PAUSE).await;
+            client.pause_between_requests(&history, PAUSE).await;
             continue;
         };
         offset += 1;
@@ -295,7 +300,9 @@ pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
                 history.borrow_mut().refused = format!("node {coordinator} to a commit: {code}");
             }
         }
-        client.pace(&history, Duration::from_millis(client.shard.random() % 200)).await;
+        client
+            .pause_between_requests(&history, Duration::from_millis(client.shard.random() % 200))
+            .await;
     }
     history.borrow_mut().finished += 1;
 }
@@ -315,7 +322,7 @@ pub async fn watch_offsets(client: ClusterClient, history: Shared, first: usize)
         if history.borrow().offset_of(group + 1) >= 0 {
             group += 1;
         }
-        client.pace(&history, PAUSE).await;
+        client.pause_between_requests(&history, PAUSE).await;
     }
 }
 

@@ -59,7 +59,7 @@ pub async fn run(client: ClusterClient, history: Shared, owners: SharedOwners) {
     let mut member = Member { client, history, owners, id: "".into() };
     loop {
         if member.take_part().await.is_err() {
-            member.client.pace(&member.history, Duration::from_millis(100)).await;
+            member.client.pause_between_requests(&member.history, Duration::from_millis(100)).await;
         }
         if member.client.shard.random().is_multiple_of(6) {
             // It has vanished, and somebody new comes.
@@ -104,7 +104,7 @@ impl Member {
                 generation,
                 newest,
             )?;
-            self.client.pace(&self.history, BEAT).await;
+            self.client.pause_between_requests(&self.history, BEAT).await;
             let request = HeartbeatRequest::default()
                 .with_group_id(text(GROUP))
                 .with_generation_id(generation)

@@ -130,7 +130,7 @@ async fn run(client: ClusterClient, history: Shared, group: Rc<RefCell<Group>>, 
         }
         match is_settling {
             true => client.shard.sleep(PAUSE).await,
-            false => client.pace(&history, PAUSE + client.any_time(19)).await,
+            false => client.pause_between_requests(&history, PAUSE + client.any_time(19)).await,
         }
     }
 }

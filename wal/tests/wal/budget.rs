@@ -166,7 +166,7 @@ fn a_start_with_another_budget_may_be_interrupted() {
 }
 
 /// The log creates further files slowly, so that requests are not delayed. Once it needs the file that it is
-/// creating, it hurries: the slow pace takes 5 s for each.
+/// creating, it hurries: the slow rate takes 5 s for each.
 #[test]
 fn writes_do_not_wait_for_a_file_that_is_created_slowly() {
     const FILE_BYTES: u64 = 16 << 20;

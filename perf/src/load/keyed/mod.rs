@@ -79,7 +79,7 @@ impl Load {
     }
 
     /// From now on, requests are due at this total rate, and their latency counts from then.
-    pub(crate) fn pace(&mut self, requests_per_s: f64) {
+    pub(crate) fn set_rate(&mut self, requests_per_s: f64) {
         self.schedule(requests_per_s, None);
     }
 

@@ -107,7 +107,7 @@ fn drive(
     }
     let mut figures = measure(&mut load, brokers, shape, peak)?;
 
-    load.pace(paced_mb_s * MB / shape.payload_bytes() as f64);
+    load.set_rate(paced_mb_s * MB / shape.payload_bytes() as f64);
     load.run_for(lead_in)?;
     let paced = measure(&mut load, brokers, shape, paced)?;
     figures.extend(paced.into_iter().map(|(name, value)| (format!("paced_{name}"), value)));

@@ -3,7 +3,7 @@
 //! A follower verifies each payload before raft-rs sees it, cuts the append before a corrupt one,
 //! and sends a *refusal*. The leader then replaces its own copy in memory if that is corrupt. It
 //! repeats the entry after the next heartbeat, as it would after a lost message. A leader of an older
-//! release ignores the refusal, so the heartbeats also pace its attempts. Nothing is verified
+//! release ignores the refusal, so the heartbeats also limit the rate of its attempts. Nothing is verified
 //! without [`crate::driver::DriverOptions::crc_from_bytes`]. On the group's shard.
 
 use bytes::Bytes;

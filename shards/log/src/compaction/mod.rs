@@ -11,10 +11,10 @@
 
 mod filter;
 mod key_map;
-mod pace;
 mod segment_swap;
 mod space;
 mod steps;
+mod throttle;
 mod writer;
 
 use std::io;
@@ -36,10 +36,10 @@ use filter::{Filter, Horizons};
 use key_map::KeyMap;
 
 pub use filter::{AbortedTransaction, Transactions};
-pub(crate) use pace::Pace;
 pub use segment_swap::Compacted;
 pub(crate) use segment_swap::{recover, swap_segments, READERS_MAX};
 pub(crate) use space::Space;
+pub(crate) use throttle::Throttle;
 pub(crate) use writer::SegmentWriter;
 
 /// A topic's settings of compaction.
@@ -154,11 +154,11 @@ impl PartitionLog {
             timestamp_after_max_ms: config.timestamp_after_max_ms,
         };
         let filter = Filter::new(keys, transactions(), clean, horizons);
-        let pace = Pace::new(context, limits.bytes_per_s);
+        let throttle = Throttle::new(context, limits.bytes_per_s);
         let ended = CompactionPass {
             log: &self.inner,
             filter,
-            pace,
+            throttle,
             space: Space::new(&self.inner, limits.free_bytes_min),
             ledger: context.files.ledger(self.identity()),
         }
@@ -247,7 +247,7 @@ const READ_BYTES: u64 = 2 << 20;
 struct CompactionPass<'a> {
     log: &'a PartitionInner,
     filter: Filter,
-    pace: Pace<'a>,
+    throttle: Throttle<'a>,
     space: Space<'a>,
     ledger: &'a Arc<Ledger>,
 }
@@ -290,7 +290,7 @@ impl CompactionPass<'_> {
     }
 
     fn debt(&self) -> f64 {
-        self.ledger.compaction_debt(self.pace.lateness())
+        self.ledger.compaction_debt(self.throttle.lateness())
     }
 
     /// Opens some of the files that a segment swap will replace, so that it does not free them at once.
@@ -314,7 +314,7 @@ impl CompactionPass<'_> {
         let (mut walk, unfinished) =
             (self.log.walk(*part, self.debt()).await?, self.filter.unfinished());
         while let Some(batch) = self.next(&mut walk).await? {
-            let is_same = match self.filter.apply(&batch, &mut self.pace.steps).await {
+            let is_same = match self.filter.apply(&batch, &mut self.throttle.steps).await {
                 // A copy differs in its number of records, its horizon or its largest timestamp.
                 Some(kept) => kept.header == batch.header,
                 None => is_gap_batch(&batch.bytes),
@@ -331,7 +331,7 @@ impl CompactionPass<'_> {
         for (part, _) in dirty {
             let mut walk = self.log.walk(*part, self.debt()).await?;
             while let Some(batch) = self.next(&mut walk).await? {
-                if !self.filter.map(&batch, &mut self.pace.steps).await {
+                if !self.filter.map(&batch, &mut self.throttle.steps).await {
                     return Ok(());
                 }
             }
@@ -357,7 +357,7 @@ impl CompactionPass<'_> {
         for (part, _) in sources {
             let mut walk = self.log.walk(*part, self.debt()).await?;
             while let Some(batch) = self.next(&mut walk).await? {
-                let Some(kept) = self.filter.apply(&batch, &mut self.pace.steps).await else {
+                let Some(kept) = self.filter.apply(&batch, &mut self.throttle.steps).await else {
                     writer.skip(&batch.header).await?;
                     continue;
                 };
@@ -369,7 +369,7 @@ impl CompactionPass<'_> {
                 writer.work = Work::maintenance(self.debt());
                 writer.append(&kept).await?;
                 self.log.context.count(|stats| stats.compaction_written_bytes += bytes);
-                self.pace.after(bytes).await;
+                self.throttle.after(bytes).await;
             }
         }
         Ok(())
@@ -380,14 +380,14 @@ impl CompactionPass<'_> {
             return Err(ReadError::Removed);
         }
         let debt = self.debt();
-        (walk.work, self.pace.steps.debt) = (Work::maintenance(debt), debt);
+        (walk.work, self.throttle.steps.debt) = (Work::maintenance(debt), debt);
         let Some(head) = walk.head(READ_BYTES).await? else { return Ok(None) };
         // The walk verifies the checksum of the whole batch at once.
-        self.pace.steps.before(head.length as usize).await;
+        self.throttle.steps.before(head.length as usize).await;
         let mut bytes = walk.batch_and_more(&head, READ_BYTES).await?;
         self.log.context.count(|stats| stats.compaction_read_bytes += u64::from(head.length));
         self.ledger.note_compaction_read(head.length.into());
-        self.pace.after(head.length.into()).await;
+        self.throttle.after(head.length.into()).await;
         Ok(Some(Batch::split_from(&mut bytes).expect("the walk has verified it")))
     }
 }

@@ -88,7 +88,7 @@ impl LogContext {
         let gathered = dirty.since.map_or(Duration::ZERO, |since| now - since);
         self.round_debt.plan.set(Some((now, gathered.max(self.options.dirty_age))));
         self.round_debt.staged_bytes.set(0);
-        // What the last round was behind carries over, so that a steady load has a steady pace.
+        // What the last round was behind carries over, so that a steady load has a steady rate.
         self.round_debt
             .behind_bytes
             .update(|bytes| bytes.min(dirty.bytes).min(self.behind_max_bytes()));

@@ -57,7 +57,7 @@ impl Produced<'_> {
             let validated = self.run(&attempt);
             let spent_bytes = attempt.spent_bytes() - effort.spent_bytes();
             let cost_bytes = SETUP_BYTES + spent_bytes.max(header.size_bytes() as u64);
-            broker.validation_workers().pace(broker.shard(), cost_bytes).await;
+            broker.validation_workers().count_and_yield(broker.shard(), cost_bytes).await;
             if !attempt.is_attempt_exceeded() {
                 *effort = attempt;
                 return validated;

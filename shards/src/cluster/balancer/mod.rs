@@ -20,7 +20,7 @@ use rt::{Instant, Semaphore};
 
 use super::membership::decides;
 pub use super::placement::planner::BENCH_PREFIX;
-use super::placement::planner::{self, Facts, Goal, Pace, Planned};
+use super::placement::planner::{self, Facts, Goal, Mode, Planned};
 use super::placement::provisional::{self, StepLimits};
 use super::placement::Budget;
 use super::throttle::settings::balancer_rate;
@@ -258,7 +258,7 @@ async fn plan(
         headrooms: image.brokers().filter_map(|node| headroom(node.id)).collect(),
         ..Budget::default()
     };
-    let pace = Pace::Step { reassignments_max, bytes_max, now_ms: broker.shard().wall_ms() };
+    let mode = Mode::Step { reassignments_max, bytes_max, now_ms: broker.shard().wall_ms() };
     let planning = broker.shard().blocking(move || {
         // A full disk is an obstacle, so no step is planned for it.
         let facts = Facts {
@@ -270,7 +270,7 @@ async fn plan(
             budget,
         };
         let Planned { reassignments, imbalance } =
-            planner::plan(facts, &Goal::OF_BALANCER, pace).expect("these goals add no replicas");
+            planner::plan(facts, &Goal::OF_BALANCER, mode).expect("these goals add no replicas");
         let status = match (reassignments.first(), imbalance) {
             (Some(first), _) => BalancerStatus::new(BalancerState::Moving, &first.reason),
             (None, Some(imbalance)) => BalancerStatus::limited(&image, &imbalance),

@@ -12,7 +12,7 @@ use metadata::{Assignment, GroupId, Image, NodeId};
 use net::text::counted;
 
 use super::budget::{copies, Incoming, Reassignments};
-use super::pace::changes_nodes;
+use super::reassignment_throttle::changes_nodes;
 use crate::shard::controller::submission;
 use crate::shard::disks::headroom::{Headroom, Margin};
 use crate::shard::replicas::replica_states::ReplicaStates;

@@ -7,7 +7,7 @@ use metadata::{Assignment, Command, Image, NewTopic, NodeId, State, TopicId};
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::planner::{self, Facts, Goal, Load, Pace};
+use super::planner::{self, Facts, Goal, Load, Mode};
 use super::{Budget, Placer, Racks, Spread};
 use crate::config::Settings;
 
@@ -100,7 +100,7 @@ proptest! {
         let loads = &partitions.iter().map(|partition| (partition.group, Load::default())).collect();
         let settings = &Settings::new(all[0]);
         let facts = Facts { image: &image, settings, loads, able: &all, full: &[], budget: Budget::default() };
-        let balanced = planner::plan(facts, &Goal::of_rebalance(true, None), Pace::AtOnce).unwrap();
+        let balanced = planner::plan(facts, &Goal::of_rebalance(true, None), Mode::AtOnce).unwrap();
         let mut spread = Spread::of(&image, Budget::default());
         let recovered = partitions.iter().filter_map(|old| spread.without_dead(old, all[0], &all[1..]));
         let racks = Racks::of(&image);

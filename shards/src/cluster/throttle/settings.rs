@@ -7,7 +7,7 @@ use metadata::balancing::PlannedReassignment;
 use metadata::{GroupId, Image};
 
 use super::{Limit, BALANCER_KEY, REBALANCE_KEY};
-use crate::cluster::membership::pace::changes_nodes;
+use crate::cluster::membership::reassignment_throttle::changes_nodes;
 use crate::config::balancing::RATE;
 use crate::config::broker::parsed;
 use crate::shard::Broker;

@@ -27,7 +27,7 @@ impl Default for Workers {
 
 impl Workers {
     /// Counts what the shard has decompressed, and yields if its turn is over.
-    pub(crate) async fn pace(&self, shard: &Shard, bytes: u64) {
+    pub(crate) async fn count_and_yield(&self, shard: &Shard, bytes: u64) {
         self.count(bytes);
         if self.is_turn_over() {
             self.turn_bytes.set(0);
@@ -39,7 +39,7 @@ impl Workers {
         self.turn_bytes.update(|before| before + bytes);
     }
 
-    /// If so, further work must wait for [`Workers::pace`].
+    /// If so, further work must wait for [`Workers::count_and_yield`].
     pub(crate) fn is_turn_over(&self) -> bool {
         self.turn_bytes.get() >= TURN_BYTES
     }

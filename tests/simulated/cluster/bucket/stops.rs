@@ -13,7 +13,7 @@ use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::transactional::Producer;
 use crate::seeds::for_seeds;
 
-const PACE: Duration = Duration::from_millis(5);
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Writes to whichever node takes it, and notes the acknowledged end offset.
 async fn write(client: ClusterClient, topic: &'static str, end: Rc<Cell<i64>>) {
@@ -25,7 +25,7 @@ async fn write(client: ClusterClient, topic: &'static str, end: Rc<Cell<i64>>) {
             Ok((0, offset)) => end.set(offset + 1),
             _ => node = node % client.addresses.len() + 1,
         }
-        client.shard.sleep(PACE).await;
+        client.shard.sleep(WRITE_INTERVAL).await;
     }
 }
 
@@ -36,7 +36,7 @@ async fn transact(client: ClusterClient, committed: Rc<Cell<usize>>) {
         let records = [("key".to_owned(), None)];
         while producer.send(PLAIN, &records).await.is_ok() && producer.end(true).await.is_ok() {
             committed.update(|count| count + 1);
-            client.shard.sleep(PACE).await;
+            client.shard.sleep(WRITE_INTERVAL).await;
         }
     }
 }
@@ -141,7 +141,7 @@ fn no_later_restore_point_has_a_part_of_a_transaction_with_such_a_partition() {
             while producer.send("first", &records).await.is_ok()
                 && producer.send(PLAIN, &records).await.is_ok()
             {
-                client.shard.sleep(10 * PACE).await;
+                client.shard.sleep(10 * WRITE_INTERVAL).await;
                 let _ = producer.end(true).await;
             }
         });

@@ -229,7 +229,7 @@ impl Worker {
             (self.client.any_time(19) + PAUSE, self.ledger.borrow().is_draining);
         match is_draining {
             true => self.client.shard.sleep(PAUSE).await,
-            false => self.client.pace(&self.history, pause).await,
+            false => self.client.pause_between_requests(&self.history, pause).await,
         }
     }
 

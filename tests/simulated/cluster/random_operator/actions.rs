@@ -23,7 +23,7 @@ pub(super) async fn churn(client: ClusterClient, history: Shared) {
         let request =
             produce_request(OTHER, (random >> 16) as usize % 2, batch.expect("a batch").bytes);
         let _ = client.ask(node, &request, 9).await;
-        client.pace(&history, std::time::Duration::from_millis(100)).await;
+        client.pause_between_requests(&history, std::time::Duration::from_millis(100)).await;
     }
 }
 

@@ -226,7 +226,7 @@ impl Operator {
             async move {
                 while !history.borrow().finish {
                     write(&client, &acknowledged).await;
-                    client.pace(&history, Duration::from_millis(60)).await;
+                    client.pause_between_requests(&history, Duration::from_millis(60)).await;
                 }
             }
         });

@@ -119,7 +119,7 @@ impl Inspection {
                         history.borrow_mut().violate(what);
                     }
                     let pause = Duration::from_millis(client.shard.random() % pause_max_ms);
-                    client.pace(&history, pause).await;
+                    client.pause_between_requests(&history, pause).await;
                 }
             }
         });

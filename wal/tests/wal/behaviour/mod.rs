@@ -3,9 +3,9 @@
 mod corruption;
 mod disk_faults;
 mod kept;
-mod pacing;
 mod reads;
 mod records;
+mod throttling;
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -69,7 +69,7 @@ impl SchemaCheck<'_> {
         wait_limit: WaitLimit<'_>,
     ) -> Result<(), Refused> {
         let SchemaCheck { broker, topic, .. } = *self;
-        broker.validation_workers().pace(broker.shard(), 0).await;
+        broker.validation_workers().count_and_yield(broker.shard(), 0).await;
         if let Some(result) = self.at_once(batch) {
             return result;
         }

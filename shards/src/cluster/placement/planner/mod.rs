@@ -1,6 +1,6 @@
 //! Plans which replicas and leaderships move where, for `cluster rebalance` and for the balancer.
 //!
-//! The caller chooses [`Goal`]s and a [`Pace`]. All goals work on one model of the cluster, [`Plan`],
+//! The caller chooses [`Goal`]s and a [`Mode`]. All goals work on one model of the cluster, [`Plan`],
 //! and `rules.rs` decides which reassignments any of them may make. `counts.rs` and `shares.rs` have the goals.
 //! Pure; any thread.
 
@@ -67,7 +67,7 @@ pub(crate) enum Goal {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum Mode {
     /// An operator has asked for the whole plan, and any topic may move.
     AtOnce,
     /// One step of many, which nobody watches. It moves a partition at most once, and has more rules.
@@ -87,7 +87,7 @@ pub(crate) struct NoSpace(usize);
 
 /// The cluster as it will be after the reassignments that were planned so far.
 struct Plan<'a> {
-    pace: Pace,
+    mode: Mode,
     spread: Spread<'a>,
     /// Partitions with the same number are neighbours, so that a run of them has many topics.
     items: Vec<Item<'a>>,
@@ -149,8 +149,8 @@ impl Goal {
     }
 }
 
-pub(crate) fn plan(facts: Facts<'_>, goals: &[Goal], pace: Pace) -> Result<Planned, NoSpace> {
-    let mut plan = Plan::new(facts, pace);
+pub(crate) fn plan(facts: Facts<'_>, goals: &[Goal], mode: Mode) -> Result<Planned, NoSpace> {
+    let mut plan = Plan::new(facts, mode);
     for goal in goals {
         match *goal {
             Goal::ReplicationFactor(replicas) => plan.grow(replicas)?,
@@ -164,7 +164,7 @@ pub(crate) fn plan(facts: Facts<'_>, goals: &[Goal], pace: Pace) -> Result<Plann
         }
     }
     let imbalance = plan.imbalance();
-    if pace == Pace::AtOnce {
+    if mode == Mode::AtOnce {
         plan.moved.sort_unstable();
         plan.moved.dedup_by_key(|(place, _)| *place);
     }
@@ -184,8 +184,8 @@ enum Kind {
 }
 
 impl<'a> Plan<'a> {
-    fn new(facts: Facts<'a>, pace: Pace) -> Plan<'a> {
-        let items = items(&facts, pace);
+    fn new(facts: Facts<'a>, mode: Mode) -> Plan<'a> {
+        let items = items(&facts, mode);
         let Facts { image, loads, able, full, mut budget, .. } = facts;
         budget.sizes.extend(loads.iter().map(|(group, load)| (*group, load.bytes)));
         let ids = image.staying().map(|node| node.id).chain(able.iter().copied());
@@ -194,11 +194,11 @@ impl<'a> Plan<'a> {
             (id, Node { is_able, may_give: is_able || full.contains(&id), ..Node::default() })
         };
         let mut plan = Plan {
-            pace,
+            mode,
             spread: Spread::of(image, budget),
             items,
             nodes: ids.map(node).collect(),
-            history: rules::History::of(image, pace),
+            history: rules::History::of(image, mode),
             rack_risks: rules::RackRisks::default(),
             moved: Vec::new(),
             copied_bytes: 0,
@@ -223,9 +223,9 @@ impl<'a> Plan<'a> {
     }
 
     fn is_complete(&self) -> bool {
-        match self.pace {
-            Pace::AtOnce => false,
-            Pace::Step { reassignments_max, bytes_max, .. } => {
+        match self.mode {
+            Mode::AtOnce => false,
+            Mode::Step { reassignments_max, bytes_max, .. } => {
                 self.moved.len() >= reassignments_max || self.copied_bytes >= bytes_max
             }
         }
@@ -252,7 +252,7 @@ impl<'a> Plan<'a> {
         assert!(self.items[place].can_move, "a goal moves a partition that must stay");
         self.count(place, -1);
         self.items[place].nodes = nodes;
-        self.items[place].can_move = self.pace == Pace::AtOnce;
+        self.items[place].can_move = self.mode == Mode::AtOnce;
         self.count(place, 1);
         self.moved.push((place, reason));
     }
@@ -272,11 +272,11 @@ impl<'a> Plan<'a> {
     }
 }
 
-fn items<'a>(facts: &Facts<'a>, pace: Pace) -> Vec<Item<'a>> {
+fn items<'a>(facts: &Facts<'a>, mode: Mode) -> Vec<Item<'a>> {
     let (image, mut items) = (facts.image, Vec::new());
     let brokers = BrokerView::new(facts.settings, image);
     for (topic_place, topic) in image.topics().enumerate() {
-        let exclusion = exclusion(image, topic).filter(|_| pace != Pace::AtOnce);
+        let exclusion = exclusion(image, topic).filter(|_| mode != Mode::AtOnce);
         if exclusion == Some(Exclusion::Benchmark) {
             continue;
         }

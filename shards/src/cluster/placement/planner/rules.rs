@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::balancing::{PlannedReassignment, TOPIC_KEY};
 use metadata::{GroupId, Image, NodeId, Topic};
 
-use super::{Item, Kind, Node, Pace, Plan};
+use super::{Item, Kind, Mode, Node, Plan};
 use crate::cluster::placement::Racks;
 
 /// The topics of `bench` exist for minutes, so nothing should move because of them.
@@ -56,8 +56,8 @@ pub(super) struct History {
 pub(super) struct RackRisks<'a>(BTreeMap<(Option<usize>, &'a str), i64>);
 
 impl History {
-    pub(crate) fn of(image: &Image, pace: Pace) -> History {
-        let Pace::Step { now_ms, .. } = pace else { return History::default() };
+    pub(crate) fn of(image: &Image, mode: Mode) -> History {
+        let Mode::Step { now_ms, .. } = mode else { return History::default() };
         let reassignments = || image.balancing().reassignments.iter();
         let since =
             |ms| reassignments().filter(move |begun| now_ms.saturating_sub(begun.time_ms) < ms);
@@ -117,7 +117,7 @@ impl Plan<'_> {
         };
         item.can_move
             && is_possible
-            && (self.pace == Pace::AtOnce || self.suits_step(kind, item, from, to))
+            && (self.mode == Mode::AtOnce || self.suits_step(kind, item, from, to))
     }
 
     fn has_space(&self, item: &Item<'_>, from: NodeId, to: NodeId) -> bool {
@@ -133,7 +133,7 @@ impl Plan<'_> {
         let in_rack = racks.beside(to, &item.nodes);
         let is_protected = match item.tolerated() {
             // An operator who adds a rack and rebalances wants it to have such partitions too.
-            0 => self.pace != Pace::AtOnce && self.rack_risks.is_survived(None, rack),
+            0 => self.mode != Mode::AtOnce && self.rack_risks.is_survived(None, rack),
             _ => self.rack_risks.is_survived(Some(item.topic_place), rack),
         };
         in_rack < racks.beside(from, &item.nodes).max(1)

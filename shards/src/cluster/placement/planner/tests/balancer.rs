@@ -106,8 +106,8 @@ impl Cluster {
         let mut able = Vec::from_iter(image.brokers().map(|node| node.id));
         able.retain(|node| !image.balancing().cordoned.contains(node));
         let facts = Facts { image, settings, loads: &self.loads, able: &able, full: &[], budget };
-        let pace = Pace::Step { reassignments_max, bytes_max: u64::MAX, now_ms: self.now_ms };
-        let reassignments = plan(facts, &Goal::OF_BALANCER, pace).unwrap().reassignments;
+        let mode = Mode::Step { reassignments_max, bytes_max: u64::MAX, now_ms: self.now_ms };
+        let reassignments = plan(facts, &Goal::OF_BALANCER, mode).unwrap().reassignments;
         self.now_ms += 1000;
         let begin = Command::Balance(BalanceStep::Begin { reassignments: reassignments.clone() });
         self.state.apply(begin, self.now_ms).unwrap();

@@ -61,7 +61,7 @@ fn planned_within(
     let (image, settings) = (&state.image(), &Settings::new(NodeId(1)));
     let (full, able): (Vec<_>, Vec<_>) = able.iter().partition(|it| spare.contains(&(it.0, 0)));
     let facts = Facts { image, settings, loads: &loads, able: &able, full: &full, budget };
-    let planned = plan(facts, &Goal::of_rebalance(wish.all_nodes, wish.replicas), Pace::AtOnce)?;
+    let planned = plan(facts, &Goal::of_rebalance(wish.all_nodes, wish.replicas), Mode::AtOnce)?;
     for PlannedReassignment { group, to: nodes, .. } in planned.reassignments {
         let old = &mut after[group.0 as usize - 1];
         copied += nodes.iter().filter(|node| !old.contains(&node.0)).count();

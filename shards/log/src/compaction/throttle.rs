@@ -14,7 +14,7 @@ const STEP_BYTES: u64 = 64 << 10;
 /// A copy that has run for this long is late, even if nothing waits behind it.
 const LATE_AFTER: Duration = Duration::from_secs(3600);
 
-pub(crate) struct Pace<'a> {
+pub(crate) struct Throttle<'a> {
     context: &'a LogContext,
     pub(super) steps: Steps<'a>,
     bytes_per_s: u64,
@@ -24,11 +24,11 @@ pub(crate) struct Pace<'a> {
     bytes: u64,
 }
 
-impl Pace<'_> {
-    pub(crate) fn new(context: &LogContext, bytes_per_s: u64) -> Pace<'_> {
+impl Throttle<'_> {
+    pub(crate) fn new(context: &LogContext, bytes_per_s: u64) -> Throttle<'_> {
         context.copies.set(context.copies.get() + 1);
         let (now, steps) = (context.shard.now(), Steps::new(&context.shard));
-        Pace { context, steps, bytes_per_s, began: now, since: now, bytes: 0 }
+        Throttle { context, steps, bytes_per_s, began: now, since: now, bytes: 0 }
     }
 
     pub(crate) fn lateness(&self) -> f64 {
@@ -48,7 +48,7 @@ impl Pace<'_> {
     }
 }
 
-impl Drop for Pace<'_> {
+impl Drop for Throttle<'_> {
     fn drop(&mut self) {
         self.context.copies.set(self.context.copies.get() - 1);
     }

@@ -53,7 +53,7 @@ impl Group {
 
     /// Computes the group's load and the limits of its followers. Returns whether raft-rs may have
     /// new messages.
-    pub(super) fn pace(&mut self, iteration: &mut Iteration<'_>) -> bool {
+    pub(super) fn apply_flow_control(&mut self, iteration: &mut Iteration<'_>) -> bool {
         let (is_leader, sends) = (self.is_leader(), self.is_leader() && !self.is_alone());
         let applied = Index(self.raw.raft.raft_log.applied);
         // Groups without a majority must not take the memory from the others.
@@ -92,14 +92,14 @@ impl Group {
         }
         let is_full = iteration.load.in_flight_bytes > iteration.options.shard_in_flight_max_bytes;
         let is_near = load.in_flight_bytes > iteration.options.in_flight_max_bytes / 2;
-        (self.is_paced || is_full || is_near) && self.set_windows(is_full, iteration.options)
+        (self.is_throttled || is_full || is_near) && self.set_windows(is_full, iteration.options)
     }
 
     fn set_windows(&mut self, is_full: bool, options: &DriverOptions) -> bool {
         let window = |(id, other)| (id, self.window(other, is_full, options));
         let windows: Vec<(u64, usize)> = self.others().map(window).collect();
         let max = options.messages_in_flight_max;
-        self.is_paced = windows.iter().any(|(_, window)| *window < max);
+        self.is_throttled = windows.iter().any(|(_, window)| *window < max);
         let raft = &mut self.raw.raft;
         let mut opened = false;
         for (id, window) in windows {

@@ -8,6 +8,9 @@ use metadata::{Command, Image, Partition};
 
 use crate::shard::Broker;
 
+/// Log filters of users name this target.
+const LOG_TARGET: &str = "chronik_shards::cluster::membership::pace";
+
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The limit is lifted when nothing has moved for so many looks: it is set just before the reassignments begin.
@@ -41,7 +44,7 @@ pub(crate) async fn lift_when_done(broker: Broker) {
             if let Err(error) =
                 broker.submit(Command::LimitReassignments { bytes_per_second: 0 }).await
             {
-                tracing::debug!("the limit of moves is not lifted yet: {error}");
+                tracing::debug!(target: LOG_TARGET, "the limit of moves is not lifted yet: {error}");
             }
         }
     }
