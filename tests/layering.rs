@@ -455,7 +455,7 @@ const STORAGE_TIMERS: &[(&str, &[&str])] = &[
     ("shards/src/shard/replicas/set_aside.rs", &["INTERVAL", "COUNT_EVERY"]),
     ("shards/src/shard/replicas/storage.rs", &["PRESSURE_CHECK", "RAISE_EVERY"]),
     ("shards/src/shard/replicas/synced.rs", &["INTERVAL"]),
-    ("shards/src/shard/replicas/producer_calls.rs", &["THROTTLED_PAUSE"]),
+    ("shards/src/shard/replicas/producer_rpcs.rs", &["THROTTLED_PAUSE"]),
     (
         "shards/src/shard/replicas/upkeep.rs",
         &["check", "Duration::from_millis(PRODUCERS_CHECK_MIN_MS"],

@@ -13,7 +13,7 @@ use net::{ApiKey, ConnectionContext, ErrorCode, RequestKind, ResponseKind};
 use shards::api::Caller;
 use shards::metadata::access::{Operation, Resource};
 use shards::metadata::{NodeId, Topic, QUEUES_LEVEL};
-use shards::shard::leader_calls::home_of;
+use shards::shard::leader_rpc::home_of;
 
 use crate::access::Identity;
 use crate::error::{Error, Result};

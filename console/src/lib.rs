@@ -99,16 +99,16 @@ impl Feature for State {
     #[inline(never)]
     fn rpcs(&self) -> &'static [RpcHandler] {
         shards::rpcs! { broker;
-            nodes::CALL, Meta, request => nodes::respond(Console::of(broker), request).await;
-            nodes::BULK_CALL, Meta, request => nodes::respond(Console::of(broker), request).await;
+            nodes::CONSOLE, Meta, request => nodes::respond(Console::of(broker), request).await;
+            nodes::CONSOLE_BULK, Meta, request => nodes::respond(Console::of(broker), request).await;
         }
     }
 
     #[inline(never)]
     fn distrusted_rpcs(&self) -> &'static [RpcHandler] {
         shards::rpcs! { broker;
-            nodes::CALL, Meta, request => nodes::respond_to_distrusted(Console::of(broker), request).await;
-            nodes::BULK_CALL, Meta, request => nodes::respond_to_distrusted(Console::of(broker), request).await;
+            nodes::CONSOLE, Meta, request => nodes::respond_to_distrusted(Console::of(broker), request).await;
+            nodes::CONSOLE_BULK, Meta, request => nodes::respond_to_distrusted(Console::of(broker), request).await;
         }
     }
 }

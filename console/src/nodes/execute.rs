@@ -52,7 +52,7 @@ impl NodeRequest for Execute {
 
     fn is_bulky(&self) -> bool {
         let may_wait = [ApiKey::Produce, ApiKey::OffsetCommit, ApiKey::ListOffsets];
-        self.encoded_len() > replication::CALL_MAX_BYTES / 2
+        self.encoded_len() > replication::RPC_MAX_BYTES / 2
             || may_wait.iter().all(|key| *key as i32 != self.api_key)
     }
 

@@ -1,7 +1,7 @@
 //! What the consoles of two nodes ask each other, from shard 0 to shard 0.
 //!
 //! Two RPCs carry all kinds of requests, each as a [`Tagged`] message.
-//! A node whose console is off refuses these calls, and an older release those that it lacks. Then
+//! A node whose console is off refuses these RPCs, and an older release those that it lacks. Then
 //! responses say what they lack, so no format level is needed. Fields may be added, but never changed.
 
 pub(crate) mod abort;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use replication::{CallError, Place};
+use replication::{Place, RpcTransportError};
 use rt::Semaphore;
 use shards::api::Admin;
 use shards::metadata::{GroupId, NodeId};
@@ -28,12 +28,12 @@ use crate::observe::{report::AboutNode, traffic::AboutTraffic};
 use crate::Console;
 
 /// For short messages, and for long ones.
-pub(crate) const CALL: Rpc<Tagged, Tagged> = Rpc::binary(RpcId::Console);
-pub(crate) const BULK_CALL: Rpc<Tagged, Tagged> = Rpc::binary(RpcId::ConsoleBulk);
+pub(crate) const CONSOLE: Rpc<Tagged, Tagged> = Rpc::binary(RpcId::Console);
+pub(crate) const CONSOLE_BULK: Rpc<Tagged, Tagged> = Rpc::binary(RpcId::ConsoleBulk);
 
-/// Calls to one node at a time. Most slots of a link stay free for replicas and transactions.
-const CALLS_MAX: u64 = 64;
-const BULK_CALLS_MAX: u64 = 4;
+/// RPCs to one node at a time. Most slots of a link stay free for replicas and transactions.
+const RPCS_MAX: u64 = 64;
+const BULK_RPCS_MAX: u64 = 4;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
@@ -51,7 +51,7 @@ pub(crate) trait NodeRequest: Message + Default {
     const TIMEOUT: Duration = Duration::from_secs(3);
     type Response: Message + Default;
 
-    /// Whether it or its response may be too long for an ordinary call.
+    /// Whether it or its response may be too long for an ordinary RPC.
     fn is_bulky(&self) -> bool {
         true
     }
@@ -59,7 +59,7 @@ pub(crate) trait NodeRequest: Message + Default {
     async fn respond(self, console: &Console) -> Result<Self::Response>;
 }
 
-/// By node, and whether they are for [`BULK_CALL`].
+/// By node, and whether they are for [`CONSOLE_BULK`].
 #[derive(Default)]
 pub(crate) struct Slots(RefCell<BTreeMap<(NodeId, bool), Rc<Semaphore>>>);
 
@@ -81,7 +81,7 @@ pub(crate) async fn ask<Q: NodeRequest>(
         return Err(unprotected());
     }
     let body = Tagged::new(Q::KIND as u8, &request);
-    let response = call(console, node, body, request.is_bulky(), Q::TIMEOUT).await?;
+    let response = send_rpc(console, node, body, request.is_bulky(), Q::TIMEOUT).await?;
     let decoded = match response.tag() {
         Some(0) => response.message().map(Ok),
         _ => response.message().map(Err),
@@ -99,7 +99,7 @@ pub(crate) async fn ask_all<Q: NodeRequest + Clone>(
     rt::join_all(image.brokers().map(|it| one(it.id)).collect::<Vec<_>>()).await
 }
 
-async fn call(
+async fn send_rpc(
     console: &Console,
     node: NodeId,
     body: Tagged,
@@ -108,8 +108,8 @@ async fn call(
 ) -> Result<Tagged> {
     let nodes = console.broker.nodes();
     let network = nodes.network().filter(|_| nodes.is_alive(node));
-    let network = network.ok_or_else(|| failure(node, CallError::Unreachable(node)))?;
-    let (rpc, max) = if is_bulky { (BULK_CALL, BULK_CALLS_MAX) } else { (CALL, CALLS_MAX) };
+    let network = network.ok_or_else(|| failure(node, RpcTransportError::Unreachable(node)))?;
+    let (rpc, max) = if is_bulky { (CONSOLE_BULK, BULK_RPCS_MAX) } else { (CONSOLE, RPCS_MAX) };
     let new = || Rc::new(Semaphore::new(max));
     let slots = console.slots.0.borrow_mut().entry((node, is_bulky)).or_insert_with(new).clone();
     let slot = console.shard().timeout(timeout, slots.acquire(1)).await;
@@ -121,18 +121,20 @@ async fn call(
     })
 }
 
-fn failure(node: NodeId, error: CallError) -> Error {
+fn failure(node: NodeId, error: RpcTransportError) -> Error {
     let text = match error {
-        CallError::Refused(_) => {
+        RpcTransportError::Refused(_) => {
             format!("Node {node} is starting, runs an older release, or has its console off.")
         }
-        CallError::Long(..) | CallError::LongResponse(_) => {
+        RpcTransportError::Long(..) | RpcTransportError::LongResponse(_) => {
             format!("Nodes pass at most 16 MiB to each other at once. Ask node {node} directly.")
         }
-        CallError::NoPeer(_) | CallError::Unreachable(_) => {
+        RpcTransportError::NoPeer(_) | RpcTransportError::Unreachable(_) => {
             format!("Node {node} cannot be reached.")
         }
-        CallError::Lost(_) | CallError::Timeout { .. } => format!("Node {node} has not responded."),
+        RpcTransportError::Lost(_) | RpcTransportError::Timeout { .. } => {
+            format!("Node {node} has not responded.")
+        }
     };
     Error { is_uncertain: !error.is_unsent(), ..Error::unavailable(text) }
 }

@@ -12,7 +12,7 @@ use rt::{Notify, Shard, Yielder};
 use shards::coordinators::consumer_groups::overview::Overview;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::Image;
-use shards::shard::leader_calls::home_of;
+use shards::shard::leader_rpc::home_of;
 use shards::Broker;
 
 use super::positions::{self, Asked, PAGE_TIMEOUT};

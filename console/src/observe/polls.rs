@@ -1,7 +1,7 @@
 //! Polls the ends of partitions for all waiting consumers of a node together. On shard 0.
 //!
 //! Each leader gets one request per interval, however many consumers wait, so they cannot use up
-//! the calls between two nodes. A leader that does not respond delays only its own consumers.
+//! the RPCs between two nodes. A leader that does not respond delays only its own consumers.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

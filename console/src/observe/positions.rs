@@ -1,6 +1,6 @@
 //! Asks the consoles of other nodes for the positions of partitions. On shard 0.
 //!
-//! Unlike the broker's own call, this one tells why a position is missing.
+//! Unlike the broker's own RPC, this one tells why a position is missing.
 
 use std::time::Duration;
 

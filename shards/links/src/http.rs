@@ -20,7 +20,7 @@ use shards::metadata::META_GROUP;
 use shards::shard::feature::Endpoint;
 use shards::Broker;
 
-use crate::calls;
+use crate::rpcs;
 
 /// The creation of a link asks the source several times.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,7 +68,7 @@ async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpResp
             None => broker.node_id(),
         };
         let response =
-            calls::LINK_CHANGE.send_to_node(broker, controller, &link_request, TIMEOUT).await;
+            rpcs::LINK_CHANGE.send_to_node(broker, controller, &link_request, TIMEOUT).await;
         response.unwrap_or_else(|| Err::<String, Refusal>(silent()))
     };
     match asking.await {

@@ -3,13 +3,13 @@
 //! The source sees an ordinary consumer. Each shard copies the partitions that it leads (`copy`). The controller creates
 //! the topics, copies the committed offsets and leads promotions (`control`). `docs/internals/links.md` has the rules.
 
-mod calls;
 mod control;
 mod copy;
 pub mod documents;
 mod http;
 mod metrics;
 mod notes;
+mod rpcs;
 mod source;
 
 use std::cell::RefCell;
@@ -58,7 +58,7 @@ impl Feature for Links {
 
     #[inline(never)]
     fn rpcs(&self) -> &'static [RpcHandler] {
-        calls::HANDLERS
+        rpcs::HANDLERS
     }
 
     #[inline(never)]

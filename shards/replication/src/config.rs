@@ -11,11 +11,11 @@ use security::Reloadable;
 
 use crate::ids::Identity;
 
-/// The longest body of a call, and of its response.
-pub const CALL_MAX_BYTES: usize = 1 << 20;
+/// The longest body of an RPC, and of its response.
+pub const RPC_MAX_BYTES: usize = 1 << 20;
 /// The same for kinds of [`BULK_KINDS`] and above.
 pub const BULK_MAX_BYTES: usize = 16 << 20;
-/// Calls of this kind and above may transfer much data, and so use a separate connection.
+/// RPCs of this kind and above may transfer much data, and so use a separate connection.
 pub const BULK_KINDS: u16 = 0x8000;
 /// The longest request or response during the formation of a cluster.
 pub(crate) const FORMATION_MAX_BYTES: usize = 64 << 10;
@@ -73,8 +73,8 @@ pub struct Limits {
     /// Appends whose payloads are read back from the log at the same time, for all peers of the shard.
     pub payload_reads_max: u64,
     /// Concurrent requests of one connection.
-    pub calls_max: u64,
-    pub bulk_calls_max: u64,
+    pub rpcs_max: u64,
+    pub bulk_rpcs_max: u64,
 }
 
 impl Default for Limits {
@@ -94,8 +94,8 @@ impl Default for Limits {
             queue_max_bytes: 32 << 20,
             write_max_bytes: 1 << 20,
             payload_reads_max: 8,
-            calls_max: 256,
-            bulk_calls_max: 8,
+            rpcs_max: 256,
+            bulk_rpcs_max: 8,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What the broker implements for this crate, as traits.
 //!
 //! The methods are called by tasks of the shard on which the handler was registered, one at a time.
-//! Nothing of this crate is borrowed during a call, so a handler may use the network. No handler
+//! Nothing of this crate is borrowed while a handler runs, so a handler may use the network. No handler
 //! may block.
 
 use std::future::Future;
@@ -35,7 +35,7 @@ pub trait Formation {
         request: Bytes,
     ) -> LocalFuture<Option<Bytes>>;
 
-    /// A member of a cluster calls this node, which belongs to none: so that cluster knows this address.
+    /// A member of a cluster sends an RPC to this node, which belongs to none: so that cluster knows this address.
     fn called_by_member(&self, from: &Identity) {
         let _ = from;
     }
@@ -53,11 +53,16 @@ pub trait Handlers {
 
     /// A request from a peer; `None` if this kind is not known here. The future is dropped when the
     /// caller's time is over or the connection is closed.
-    fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>>;
+    fn handle_rpc(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>>;
 
     /// The same if the peer has shown its certificate on the connection of this request.
-    fn call_over_tls(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
-        self.call(from, kind, body)
+    fn handle_rpc_over_tls(
+        &self,
+        from: NodeId,
+        kind: u16,
+        body: Bytes,
+    ) -> LocalFuture<Option<Bytes>> {
+        self.handle_rpc(from, kind, body)
     }
 
     /// A notice from a peer. Each shard gets every notice, in the order in which a node sent them.

@@ -49,14 +49,14 @@ pub enum Purpose {
     Raft = 2,
     /// Heartbeats, votes, notices.
     Heartbeat = 3,
-    Call = 4,
-    /// Calls that transfer much data.
+    Rpc = 4,
+    /// RPCs that transfer much data.
     Bulk = 5,
 }
 
 impl Purpose {
     pub const ALL: [Purpose; 5] =
-        [Purpose::Formation, Purpose::Raft, Purpose::Heartbeat, Purpose::Call, Purpose::Bulk];
+        [Purpose::Formation, Purpose::Raft, Purpose::Heartbeat, Purpose::Rpc, Purpose::Bulk];
 
     fn of(code: u8) -> Option<Purpose> {
         Purpose::ALL.into_iter().find(|purpose| *purpose as u8 == code)
@@ -67,7 +67,7 @@ impl Purpose {
             Purpose::Formation => "founding",
             Purpose::Raft => "raft",
             Purpose::Heartbeat => "heartbeat",
-            Purpose::Call => "call",
+            Purpose::Rpc => "call",
             Purpose::Bulk => "bulk",
         }
     }

@@ -22,7 +22,7 @@ use rt::{Notify, ShardId, Task};
 use wal::{shard_of, GroupId, NodeId, ReplicaId};
 
 use crate::admission::check_hello;
-use crate::config::{BULK_MAX_BYTES, CALL_MAX_BYTES, FORMATION_MAX_BYTES};
+use crate::config::{BULK_MAX_BYTES, FORMATION_MAX_BYTES, RPC_MAX_BYTES};
 use crate::connection::{Connection, Sink};
 use crate::frame::{
     first_raft_bytes, FrameError, Kind, Notice, Request, Response, Status, Verified,
@@ -379,13 +379,13 @@ impl InboundSink<'_> {
     /// Starts a task in which the broker responds to a request.
     fn request(&self, request: Request) -> Result<(), FrameError> {
         let limits = &self.net.config.limits;
-        let (calls_max, response_max_bytes) = match self.purpose {
-            Purpose::Bulk => (limits.bulk_calls_max, BULK_MAX_BYTES),
+        let (rpcs_max, response_max_bytes) = match self.purpose {
+            Purpose::Bulk => (limits.bulk_rpcs_max, BULK_MAX_BYTES),
             Purpose::Formation => (1, FORMATION_MAX_BYTES),
-            _ => (limits.calls_max, CALL_MAX_BYTES),
+            _ => (limits.rpcs_max, RPC_MAX_BYTES),
         };
-        // The peer respects the limit, but it may give up a call before this node does.
-        if self.running.get() >= 2 * calls_max {
+        // The peer respects the limit, but it may give up an RPC before this node does.
+        if self.running.get() >= 2 * rpcs_max {
             return Err(FrameError::TooManyRequests);
         }
         let Request { id, timeout_ms, kind, body } = request;
@@ -397,9 +397,9 @@ impl InboundSink<'_> {
                 formation.respond(from, handshake, body)
             }
             (_, Some(member)) if self.has_tls => {
-                member.handlers.call_over_tls(from.node, kind, body)
+                member.handlers.handle_rpc_over_tls(from.node, kind, body)
             }
-            (_, Some(member)) => member.handlers.call(from.node, kind, body),
+            (_, Some(member)) => member.handlers.handle_rpc(from.node, kind, body),
             (_, None) => Box::pin(std::future::ready(None)),
         };
         let timeout = Duration::from_millis(timeout_ms.into());

@@ -10,7 +10,7 @@
 //! network.serve(cluster, groups, handlers)   every shard, once the cluster exists
 //! groups.set_outbound(Rc::new(network))
 //! network.set_peers(peers)                   one shard, whenever the members change
-//! network.call(node, place, kind, body, timeout)
+//! network.send_rpc(node, place, kind, body, timeout)
 //! ```
 //!
 //! Between two nodes there are these connections, in each direction:
@@ -20,14 +20,13 @@
 //! | formation | one per request | before the cluster exists |
 //! | heartbeat | one, always | heartbeats, votes, notices; shows whether the peer is up |
 //! | raft      | one per pair of shards with common groups, but see `relays.rs` | appends, and their responses in the other direction |
-//! | call, bulk | the same | requests; those that transfer much data have a separate connection |
+//! | rpc, bulk | the same | requests; those that transfer much data have a separate connection |
 //!
 //! Every queue has a limit, and a connection that is too slow loses messages: Raft sends them
 //! again, and a caller gets an error. Everything runs in the simulator of `rt`.
 
 mod admission;
 mod ask;
-mod calls;
 mod config;
 mod conflicts;
 mod connection;
@@ -52,13 +51,13 @@ mod raft_frame;
 mod refusal;
 mod relays;
 mod round_trips;
+mod rpc;
 mod shard_messages;
 mod stats;
 mod wire;
 
 pub use ask::{AskError, Reply};
-pub use calls::{CallError, Place};
-pub use config::{Config, Limits, BULK_KINDS, BULK_MAX_BYTES, CALL_MAX_BYTES, NOTICE_MAX_BYTES};
+pub use config::{Config, Limits, BULK_KINDS, BULK_MAX_BYTES, NOTICE_MAX_BYTES, RPC_MAX_BYTES};
 pub use conflicts::{Conflict, ConflictKind};
 pub use dial::ConnectError;
 pub use foreign::Foreign;
@@ -70,4 +69,5 @@ pub use network::Network;
 pub use peers::Peer;
 pub use refusal::{InvalidHandshake, Refusal};
 pub use round_trips::RoundTrip;
+pub use rpc::{Place, RpcTransportError};
 pub use stats::{Snapshot, Traffic};

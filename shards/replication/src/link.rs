@@ -14,7 +14,6 @@ use bytes::Bytes;
 use raft::driver::{Outgoing, OutgoingPayload};
 use wal::{GroupId, ReplicaId};
 
-use crate::calls::Calls;
 use crate::config::Limits;
 use crate::connection::{Connection, Sink};
 use crate::dial::{Backoff, ConnectError, Destination};
@@ -24,6 +23,7 @@ use crate::network::Inner;
 use crate::outbox::{Outbox, Sender};
 use crate::peers::PeerView;
 use crate::raft_frame::{self, RaftMessage};
+use crate::rpc::PendingRpcs;
 use crate::stats::{add, Loss};
 use crate::wire::Wire;
 
@@ -37,7 +37,7 @@ pub(crate) struct Link {
     purpose: Purpose,
     target: u16,
     outbox: Outbox,
-    pub(crate) calls: Calls,
+    pub(crate) rpcs: PendingRpcs,
     /// Appends of groups whose oldest append waits for its payload. A group has an entry here as
     /// long as a task reads its payloads, so that appends stay in order.
     held: RefCell<BTreeMap<GroupId, VecDeque<HeldAppend>>>,
@@ -55,14 +55,14 @@ struct HeldAppend {
 impl Link {
     pub(crate) fn new(purpose: Purpose, target: u16, limits: &Limits) -> Link {
         let slots = match purpose {
-            Purpose::Bulk => limits.bulk_calls_max,
-            _ => limits.calls_max,
+            Purpose::Bulk => limits.bulk_rpcs_max,
+            _ => limits.rpcs_max,
         };
         Link {
             purpose,
             target,
             outbox: Outbox::new(limits.queue_max_bytes),
-            calls: Calls::new(slots),
+            rpcs: PendingRpcs::new(slots),
             held: RefCell::default(),
             epoch: Cell::new(0),
         }
@@ -138,10 +138,10 @@ impl Link {
                     net.stats.dropped(Loss::Disconnected);
                     net.report_unreachable(group, replica);
                 }
-                Sender::Call(id) => self.calls.fail_unsent(id),
+                Sender::Rpc(id) => self.rpcs.fail_unsent(id),
             }
         }
-        self.calls.fail_sent();
+        self.rpcs.fail_sent();
     }
 
     /// Queues an append behind all earlier ones of its group; drops it if there is no space.
@@ -288,7 +288,7 @@ impl Sink for ResponseSink<'_> {
         match kind {
             Kind::Raft => self.net.receive_raft(self.peer.node(), body),
             Kind::Response => {
-                self.link.calls.on_response(Response::decode(body)?);
+                self.link.rpcs.on_response(Response::decode(body)?);
                 Ok(())
             }
             _ => Err(FrameError::Misplaced(kind)),
@@ -296,8 +296,8 @@ impl Sink for ResponseSink<'_> {
     }
 
     fn written(&self, sender: Sender) {
-        if let Sender::Call(id) = sender {
-            self.link.calls.sent(id);
+        if let Sender::Rpc(id) = sender {
+            self.link.rpcs.sent(id);
         }
     }
 }

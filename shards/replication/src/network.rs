@@ -64,7 +64,7 @@ pub(crate) struct Inner {
     pub(crate) reads: Semaphore,
     unreachable: RefCell<BTreeSet<(GroupId, ReplicaId)>>,
     lost: Notify,
-    next_call: Cell<u64>,
+    next_rpc: Cell<u64>,
     tasks: RefCell<Vec<Task<()>>>,
 }
 
@@ -111,7 +111,7 @@ impl Network {
             reads: Semaphore::new(config.limits.payload_reads_max),
             unreachable: RefCell::default(),
             lost: Notify::new(),
-            next_call: Cell::new(0),
+            next_rpc: Cell::new(0),
             tasks: RefCell::default(),
             config,
         });
@@ -243,9 +243,9 @@ impl Inner {
         }
     }
 
-    pub(crate) fn next_call(&self) -> u64 {
-        self.next_call.set(self.next_call.get() + 1);
-        self.next_call.get()
+    pub(crate) fn next_rpc(&self) -> u64 {
+        self.next_rpc.set(self.next_rpc.get() + 1);
+        self.next_rpc.get()
     }
 
     /// Informs the groups that messages to a replica were lost. A task does so later, because the
@@ -269,7 +269,7 @@ impl Inner {
     /// A message from another shard of this node, or from this one.
     fn take_shard_message(self: &Rc<Inner>, message: ShardMessage) {
         match message {
-            ShardMessage::Call(start) => start(self),
+            ShardMessage::Rpc(start) => start(self),
             ShardMessage::Response { node, group, message } => {
                 self.send_response(node, group, &message)
             }

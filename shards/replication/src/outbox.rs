@@ -22,7 +22,7 @@ pub(crate) enum Sender {
     /// A message to this replica.
     Replica(GroupId, ReplicaId),
     /// The caller of the request with this number.
-    Call(u64),
+    Rpc(u64),
 }
 
 /// A frame that waits to be written.
@@ -202,8 +202,8 @@ impl Outbox {
 mod tests {
     use super::*;
 
-    fn frame(bytes: usize, call: u64) -> QueuedFrame {
-        QueuedFrame::new(Kind::Request, vec![Bytes::from(vec![7; bytes])], Sender::Call(call))
+    fn frame(bytes: usize, rpc: u64) -> QueuedFrame {
+        QueuedFrame::new(Kind::Request, vec![Bytes::from(vec![7; bytes])], Sender::Rpc(rpc))
     }
 
     #[test]
@@ -211,14 +211,14 @@ mod tests {
         let outbox = Outbox::new(100);
         outbox.push(frame(60, 1)).expect("room");
         outbox.push(frame(40, 2)).expect("room");
-        assert_eq!(outbox.push(frame(1, 3)).expect_err("full").senders, [Sender::Call(3)]);
+        assert_eq!(outbox.push(frame(1, 3)).expect_err("full").senders, [Sender::Rpc(3)]);
         let (mut batch, mut written) = (Batch::default(), Vec::new());
         outbox.fill(&mut batch, 1, |sender| written.push(sender));
-        assert_eq!(written, [Sender::Call(1)], "as much as was asked for");
-        assert!(!outbox.withdraw(Sender::Call(1)), "it has been written");
+        assert_eq!(written, [Sender::Rpc(1)], "as much as was asked for");
+        assert!(!outbox.withdraw(Sender::Rpc(1)), "it has been written");
         outbox.push(frame(60, 4)).expect("room again");
-        assert!(outbox.withdraw(Sender::Call(2)));
-        assert_eq!(outbox.clear(), [Sender::Call(4)]);
+        assert!(outbox.withdraw(Sender::Rpc(2)));
+        assert_eq!(outbox.clear(), [Sender::Rpc(4)]);
         assert_eq!(outbox.held_bytes(), 0);
         outbox.push(frame(1000, 5)).expect("a long one passes when nothing else waits");
         assert!(outbox.push(frame(0, 6)).is_err(), "and nothing beside it");

@@ -104,7 +104,7 @@ impl PeerView {
         self.reached.get().filter(|_| !self.is_gone())
     }
 
-    /// Whether it calls from elsewhere than where it has responded last.
+    /// Whether it connects from elsewhere than where it has responded last.
     pub(crate) fn has_moved(&self) -> bool {
         let reached = self.reached.get().map(|reached| reached.at.ip().to_canonical());
         self.caller.get().zip(reached).is_some_and(|(caller, reached)| caller != reached)

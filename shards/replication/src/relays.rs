@@ -1,6 +1,6 @@
 //! Keeps the number of connections between two nodes linear in their shards.
 //!
-//! - Any shard may call about any group. Each shard of the peer is called through one shard here.
+//! - Any shard may send an RPC about any group. Each shard of the peer is reached through one shard here.
 //! - Appends need a connection for each pair of shards with common groups, which is the least
 //!   common multiple of both counts. If that is large, each shard sends all its appends to one
 //!   shard of the peer, which passes them on and returns their responses.
@@ -13,8 +13,8 @@ use bytes::Bytes;
 use rt::{thread_channel, ShardId};
 use wal::{shard_of, GroupId, NodeId};
 
-use crate::calls::{CallError, Place};
 use crate::network::{Inner, Network};
+use crate::rpc::{Place, RpcTransportError};
 use crate::shard_messages::ShardMessage;
 
 /// Up to this many connections for each shard of the larger node are better than another hop.
@@ -41,8 +41,8 @@ impl Inner {
         self.partner(group, theirs).filter(|_| needs_relay(self.shard.count(), theirs))
     }
 
-    /// The other shard of this node that makes a call, if there is one.
-    pub(crate) fn relay_of_call(&self, node: NodeId, place: Place) -> Option<ShardId> {
+    /// The other shard of this node that sends an RPC, if there is one.
+    pub(crate) fn relay_of_rpc(&self, node: NodeId, place: Place) -> Option<ShardId> {
         let Place::Group(group) = place else { return None };
         let theirs = self.peer(node)?.reached_now()?.shards;
         self.partner(group, theirs).filter(|_| theirs.min(self.shard.count()) > DIRECT_MAX)
@@ -53,27 +53,33 @@ impl Inner {
         (partner != self.shard.id()).then_some(partner)
     }
 
-    /// Makes a call on the shard `relay`. Dropping the future withdraws it there too.
-    pub(crate) async fn call_on<F: Future<Output = Result<Bytes, CallError>> + 'static>(
+    /// Sends an RPC on the shard `relay`. Dropping the future withdraws it there too.
+    pub(crate) async fn send_rpc_on<
+        F: Future<Output = Result<Bytes, RpcTransportError>> + 'static,
+    >(
         &self,
         relay: ShardId,
         (node, timeout): (NodeId, Duration),
-        call: impl FnOnce(Network) -> F + Send + 'static,
-    ) -> Result<Bytes, CallError> {
+        send_rpc: impl FnOnce(Network) -> F + Send + 'static,
+    ) -> Result<Bytes, RpcTransportError> {
         let (sender, response) = thread_channel::oneshot();
         let (_waiting, abandoned) = thread_channel::oneshot::<()>();
         let start = move |net: &Rc<Inner>| {
-            let call = call(Network { inner: Rc::clone(net) });
+            let send_rpc = send_rpc(Network { inner: Rc::clone(net) });
             let relaying = async move {
-                if let rt::Either::Right(result) = rt::either(abandoned.recv(), call).await {
+                if let rt::Either::Right(result) = rt::either(abandoned.recv(), send_rpc).await {
                     // The caller may have gone just now.
                     let _ = sender.send(result);
                 }
             };
             net.shard.spawn(relaying).detach();
         };
-        self.shard_queues.send(relay, ShardMessage::Call(Box::new(start)));
+        self.shard_queues.send(relay, ShardMessage::Rpc(Box::new(start)));
         let result = self.shard.timeout(timeout, response.recv()).await;
-        result.ok().flatten().unwrap_or(Err(CallError::Timeout { node, timeout, unsent: false }))
+        result.ok().flatten().unwrap_or(Err(RpcTransportError::Timeout {
+            node,
+            timeout,
+            unsent: false,
+        }))
     }
 }

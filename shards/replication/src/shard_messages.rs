@@ -28,11 +28,11 @@ const CHANNELS_MESSAGES: usize = 512;
 /// If this many messages wait for a channel, further ones that may be lost are dropped.
 const WAITING_MAX: usize = 4096;
 
-type StartCall = Box<dyn FnOnce(&Rc<Inner>) + Send>;
+type StartRpc = Box<dyn FnOnce(&Rc<Inner>) + Send>;
 
 pub(crate) enum ShardMessage {
-    /// A call, for the shard that makes it.
-    Call(StartCall),
+    /// An RPC, for the shard that sends it.
+    Rpc(StartRpc),
     /// The response to an append, for the shard that has relayed the append.
     Response {
         node: NodeId,

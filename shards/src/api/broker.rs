@@ -49,7 +49,7 @@ impl Admin for Broker {
     }
 
     async fn note_backlog(&self, group: &str) {
-        crate::queues::calls::note_backlog(self, group).await
+        crate::queues::rpcs::note_backlog(self, group).await
     }
 
     fn shards(&self) -> u16 {

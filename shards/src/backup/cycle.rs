@@ -13,8 +13,8 @@ use coordinators::transactions::TRANSACTIONS_TOPIC;
 use metadata::{Image, NodeId, Partition, State, Topic, OWNERSHIP_LEVEL};
 use wal::GroupId;
 
-use crate::backup::bucket::calls::{self, NoUpload, Standings};
 use crate::backup::bucket::cluster_snapshot::Step;
+use crate::backup::bucket::rpcs::{self, NoUpload, Standings};
 use crate::backup::bucket::upload::{self, Behind};
 use crate::backup::bucket::Bucket;
 use crate::shard::Broker;
@@ -34,14 +34,14 @@ pub(super) struct Cycle {
 
 /// `None` if this node does not lead `__meta` any more.
 pub(super) async fn run(broker: &Broker, catalog: &Catalog) -> Option<Cycle> {
-    let (id, all) = (broker.shard().random(), calls::live_nodes(broker));
+    let (id, all) = (broker.shard().random(), rpcs::live_nodes(broker));
     let state = take_cluster_snapshot(broker, id, &all).await?;
-    let standings = rt::join_all(all.iter().map(|node| calls::standings(broker, *node, id))).await;
+    let standings = rt::join_all(all.iter().map(|node| rpcs::standings(broker, *node, id))).await;
     let standings = all.iter().zip(standings).filter_map(|(node, it)| Some((*node, it?))).collect();
     let image = state.image();
     let (led, mut behind) = confirm(broker, (&image, catalog), &standings).await;
     let uploads =
-        led.iter().map(|(node, groups)| calls::upload(broker, *node, (id, catalog), groups));
+        led.iter().map(|(node, groups)| rpcs::upload(broker, *node, (id, catalog), groups));
     let (mut changes, mut states, mut wants_full) = (Changes::default(), BTreeMap::new(), false);
     for ((node, groups), outcome) in led.iter().zip(rt::join_all(uploads).await) {
         let why = match outcome {
@@ -82,7 +82,7 @@ async fn take_cluster_snapshot(broker: &Broker, id: u64, all: &[NodeId]) -> Opti
     let mut nodes = all.to_vec();
     let mut take = async |step| {
         let taken =
-            rt::join_all(nodes.iter().map(|node| calls::step(broker, *node, id, step))).await;
+            rt::join_all(nodes.iter().map(|node| rpcs::step(broker, *node, id, step))).await;
         let mut taken = taken.into_iter();
         nodes.retain(|_| taken.next() == Some(true));
     };
@@ -95,7 +95,7 @@ async fn take_cluster_snapshot(broker: &Broker, id: u64, all: &[NodeId]) -> Opti
             take(Step::NoteRecords).await;
         }
         // Also those that have responded too late.
-        rt::join_all(all.iter().map(|node| calls::step(broker, *node, id, Step::Resume))).await;
+        rt::join_all(all.iter().map(|node| rpcs::step(broker, *node, id, Step::Resume))).await;
         if resumes_early {
             take(Step::NoteRecords).await;
         }

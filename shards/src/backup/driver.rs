@@ -13,7 +13,7 @@ use rt::{Instant, Task};
 use super::cycle;
 use super::last_restore_point::Served;
 use crate::backup::bucket::ownership::{self, Mark, Ownership};
-use crate::backup::bucket::{calls, view, Bucket};
+use crate::backup::bucket::{rpcs, view, Bucket};
 use crate::cluster::membership::decides;
 use crate::shard::Broker;
 
@@ -94,10 +94,10 @@ pub(super) async fn run(broker: Broker) {
             .filter(|it| !matches!(it, Error::Taken(_)))
             .map(|error| error.to_string());
         view::note_cycle(broker, failure.clone()).await;
-        for node in calls::live_nodes(broker).into_iter().filter(|node| *node != broker.node_id()) {
+        for node in rpcs::live_nodes(broker).into_iter().filter(|node| *node != broker.node_id()) {
             let (broker, failure) = (broker.clone(), failure.clone());
             shard
-                .spawn(async move { calls::follow(&broker, node, failure.as_deref()).await })
+                .spawn(async move { rpcs::follow(&broker, node, failure.as_deref()).await })
                 .detach();
         }
     }

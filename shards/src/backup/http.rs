@@ -20,7 +20,7 @@ use serde_json::json;
 
 use super::documents::*;
 use crate::backup::bucket::ownership::Ownership;
-use crate::backup::bucket::{calls, Bucket};
+use crate::backup::bucket::{rpcs, Bucket};
 use crate::backup::restore_request::{self, Plan, Refusal, Wish};
 use crate::backup::{reclaim, restore};
 use crate::http::{json, parameters};
@@ -247,7 +247,7 @@ async fn progress(
         }
     }
     let running = image.restore().filter(|restore| Some(restore.id) == id);
-    let progress = calls::progress(broker, id.unwrap_or_default()).await;
+    let progress = rpcs::progress(broker, id.unwrap_or_default()).await;
     let groups = running.map(|restore| restore::groups(&image, restore)).unwrap_or_default();
     Ok(RestoreProgress {
         running: running.is_some(),

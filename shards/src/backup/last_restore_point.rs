@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{NodeId, META_GROUP};
-use replication::{CallError, Place};
+use replication::{Place, RpcTransportError};
 use rt::local::oneshot;
 use rt::{Either, Instant};
 
 use super::bucket::hold::{self, Stage};
-use super::bucket::{calls, Bucket};
+use super::bucket::{rpcs, Bucket};
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcError, RpcId, Wire};
 use crate::shard::{Broker, META_SHARD};
 
@@ -32,7 +32,7 @@ pub(super) const LAST_RESTORE_POINT: Rpc<NodeId, Response> =
 const ATTEMPTS_MAX: u32 = 8;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Longer than any stop.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const RPC_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -154,11 +154,11 @@ async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoRestorePoin
         return Ok(request(bucket, own).await);
     };
     match LAST_RESTORE_POINT
-        .send(network, controller, Place::Shard(META_SHARD), &own, CALL_TIMEOUT)
+        .send(network, controller, Place::Shard(META_SHARD), &own, RPC_TIMEOUT)
         .await
     {
         Ok(response) => Ok(response),
-        Err(RpcError::Transport(CallError::Refused(_))) => Err(NoRestorePoint::Refused),
+        Err(RpcError::Transport(RpcTransportError::Refused(_))) => Err(NoRestorePoint::Refused),
         Err(_) => Ok(Response::NotController),
     }
 }
@@ -227,14 +227,14 @@ impl Served {
             return;
         }
         let has_asked = |node| self.requests.iter().any(|it| it.node == node);
-        let (stopping, staying): (Vec<NodeId>, Vec<NodeId>) = calls::live_nodes(broker)
+        let (stopping, staying): (Vec<NodeId>, Vec<NodeId>) = rpcs::live_nodes(broker)
             .into_iter()
             .partition(|node| has_asked(*node) || broker.cluster().is_draining(*node));
         let voters = broker.nodes().voters(&broker.image());
         let keeps_quorum =
             2 * voters.iter().filter(|node| staying.contains(node)).count() > voters.len();
         let begin = if keeps_quorum { Stage::Begins } else { Stage::BeginsWithoutQuorum };
-        let end = match calls::hold(broker, &stopping, begin).await {
+        let end = match rpcs::hold(broker, &stopping, begin).await {
             true => Stage::HasFinalRestorePoint,
             false => Stage::HasRestorePoint,
         };
@@ -244,7 +244,7 @@ impl Served {
     pub(crate) async fn finish(self, broker: &Broker, is_consistent: bool) {
         if let Some((stopping, stage)) = self.held_for.filter(|_| is_consistent) {
             // Before any node stops, because the others cannot ask afterwards.
-            calls::hold(broker, &stopping, stage).await;
+            rpcs::hold(broker, &stopping, stage).await;
         }
         let response = if is_consistent { Response::Written } else { Response::Failed };
         for request in self.requests {

@@ -56,7 +56,7 @@ impl Feature for Backup {
 
     #[inline(never)]
     fn rpcs(&self) -> &'static [RpcHandler] {
-        bucket::calls::HANDLERS
+        bucket::rpcs::HANDLERS
     }
 
     #[inline(never)]

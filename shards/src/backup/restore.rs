@@ -23,7 +23,7 @@ use crate::api::topics::create_topics::new_topic_id;
 use crate::api::topics::packing::pack;
 use crate::api::topics::replica_assignment::placer;
 use crate::backup::bucket::ownership::Ownership;
-use crate::backup::bucket::{calls, Bucket};
+use crate::backup::bucket::{rpcs, Bucket};
 use crate::cluster::membership::decides;
 use crate::cluster::placement::provisional;
 use crate::shard::audit::Entries;
@@ -141,7 +141,7 @@ async fn advance(broker: &Broker, bucket: &Bucket, restore: &Restore) -> Result<
         }
         return proposer.propose(Command::Restore { step: RestoreStep::Prepare(restore.id) }).await;
     }
-    let filled = calls::progress(broker, restore.id).await.filled;
+    let filled = rpcs::progress(broker, restore.id).await.filled;
     if is_adopted
         && groups(&broker.controller().image(), restore).iter().all(|group| filled.contains(group))
     {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The round trip within one datacentre.
 pub const NEAR: Duration = Duration::from_millis(1);
-/// The longest round trip for which the fixed time limits of calls between nodes leave room.
+/// The longest round trip for which the fixed time limits of RPCs between nodes leave room.
 pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(200);
 /// What one connection is to carry, whatever its round trip.
 const CONNECTION_BYTES_PER_SECOND: u64 = 250_000_000;
@@ -29,7 +29,7 @@ pub struct Timings {
     pub messages_in_flight_max: usize,
     /// What a shard may have on its way to followers that were away, beyond the usual window, while clients write.
     pub catch_up_window_bytes: u64,
-    /// The compacted batches that a replica is sent for each of its calls.
+    /// The compacted batches that a replica is sent for each of its RPCs.
     pub chunk_bytes: u64,
     /// How long a request waits for the markers of its producer's previous transaction.
     pub markers_wait: Duration,

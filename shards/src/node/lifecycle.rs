@@ -150,7 +150,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
 }
 
 fn plug_in_own_features(broker: &Broker) {
-    broker.plug_in(Rc::new(super::calls::Core));
+    broker.plug_in(Rc::new(super::rpcs::Core));
     broker.plug_in(Rc::new(Queues::new(create_dead_letter_topic)));
     broker.plug_in(Rc::new(Listings::new()));
     broker.plug_in(Rc::new(Balancer::new()));

@@ -1,5 +1,5 @@
 //! Puts a node together from the directories below: its start and stop, and what it serves to other nodes.
 
-mod calls;
 pub mod lifecycle;
 mod node_requests;
+mod rpcs;

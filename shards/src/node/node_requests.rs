@@ -150,15 +150,15 @@ impl Handlers for NodeRequests {
         }
     }
 
-    fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn handle_rpc(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
         let restricted = self.broker.features().distrusted_handler(kind);
         match restricted.filter(|_| self.broker.options().security.distrusts_peers()) {
             Some(handler) => self.respond(Some(handler), body),
-            None => self.call_over_tls(from, kind, body),
+            None => self.handle_rpc_over_tls(from, kind, body),
         }
     }
 
-    fn call_over_tls(&self, _: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn handle_rpc_over_tls(&self, _: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
         self.respond(self.broker.features().handler(kind), body)
     }
 

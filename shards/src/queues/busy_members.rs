@@ -12,7 +12,7 @@ use std::time::Duration;
 use rt::Instant;
 
 use super::window::Holder;
-use super::{calls, Queues};
+use super::{rpcs, Queues};
 use crate::shard::rpc::{Rpc, RpcId};
 use crate::shard::Broker;
 
@@ -42,7 +42,7 @@ struct Heard(Arc<Mutex<BTreeMap<Id, Instant>>>);
 
 pub(crate) fn announce(broker: &Broker, holder: &Holder) {
     let queues = Queues::of(broker);
-    if calls::has_changes(broker) {
+    if rpcs::has_changes(broker) {
         queues.busy.members.borrow_mut().insert(id(holder));
         if !queues.busy.is_sending.replace(true) {
             broker.shard().spawn(send_all(broker.clone())).detach();

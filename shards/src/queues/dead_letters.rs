@@ -14,7 +14,7 @@ use wal::GroupId;
 
 use super::letter_batches::{copy, Copies, Letter, Letters, ROUND_BYTES};
 use super::queue::Queue;
-use super::{calls, reads};
+use super::{reads, rpcs};
 use crate::config::group_settings::{DeadLetterTarget, GroupSettings};
 use crate::fetch;
 
@@ -111,7 +111,7 @@ async fn write(queue: &Queue, mut letters: &[Letter]) -> Result<usize, Obstacle>
             "raise max.message.bytes of the dead-letter topic".to_owned(),
         ));
     };
-    let is_written = calls::write_dead_letters(&queue.broker, destination.partition, &batch).await;
+    let is_written = rpcs::write_dead_letters(&queue.broker, destination.partition, &batch).await;
     is_written.then_some(()).ok_or(Obstacle::Temporary)?;
     omissions.iter().for_each(|reason| queue.queues.counts.shortened_dead_letter(queue, reason));
     Ok(batch.header.record_count as usize)

@@ -13,8 +13,8 @@ use rt::Instant;
 
 use super::queue::Queue;
 use super::window::Holder;
-use super::{calls, Queues};
-use crate::shard::coordination::leader_calls::LeaderRpc;
+use super::{rpcs, Queues};
+use crate::shard::coordination::leader_rpc::LeaderRpc;
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
 
@@ -24,7 +24,7 @@ pub(super) const LEASE: LeaderRpc<LeaseRequest, bool> =
 
 /// By then, the client has polled the record, or has stopped fetching.
 const DURATION: Duration = Duration::from_secs(3);
-const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a fetch asks again.
 pub(super) const RETRY: Duration = Duration::from_millis(5);
 
@@ -77,7 +77,7 @@ impl Lease {
     pub(crate) async fn take(queue: &Rc<Queue>, holder: &Holder, offset: i64) -> Option<Lease> {
         let id = queue.broker.shard().random().to_le_bytes();
         let lease = Lease { queue: queue.clone(), holder: holder.clone(), offset, id };
-        (lease.call(true).await != Some(false)).then_some(lease)
+        (lease.send(true).await != Some(false)).then_some(lease)
     }
 
     /// Returns the lease once its first record is not locked.
@@ -86,15 +86,15 @@ impl Lease {
         while queue.is_open() && queue.look(|it| it.is_locked(self.offset)) == Some(true) {
             queue.changed.notified().await;
         }
-        self.call(false).await;
+        self.send(false).await;
     }
 
-    async fn call(&self, takes: bool) -> Option<bool> {
+    async fn send(&self, takes: bool) -> Option<bool> {
         let broker = &self.queue.broker;
         let Holder { group, member, .. } = &self.holder;
         let request = LeaseRequest::new(takes, self.id, group, member);
-        let asking = LEASE.send(broker, calls::home(broker, group)?, &request);
-        broker.shard().timeout(CALL_TIMEOUT, asking).await.ok()?
+        let asking = LEASE.send(broker, rpcs::home(broker, group)?, &request);
+        broker.shard().timeout(RPC_TIMEOUT, asking).await.ok()?
     }
 }
 

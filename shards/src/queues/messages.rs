@@ -1,4 +1,4 @@
-//! The RPCs of share groups, and the layouts of their messages. `calls.rs` sends and serves most of them.
+//! The RPCs of share groups, and the layouts of their messages. `rpcs.rs` sends and serves most of them.
 //!
 //! They exist from format level 7 on, and those with notes and changes from level 12 on. A window has the form
 //! of its record (`share_protocol/records.rs`).
@@ -8,7 +8,7 @@ use coordinators::consumer_groups::share_protocol::{NamedWindow, WindowError};
 use net::batch::Batch;
 use wal::Term;
 
-use crate::shard::coordination::leader_calls::LeaderRpc;
+use crate::shard::coordination::leader_rpc::LeaderRpc;
 use crate::shard::rpc::{Chunks, Malformed, Reader, Rpc, RpcId, Trailing, Uncounted, Wire};
 
 /// To the coordinator. The request has the leader's term.
@@ -31,7 +31,7 @@ pub(super) const OPEN_ALL: LeaderRpc<GroupName, ()> = Rpc::binary(RpcId::OpenAll
 /// The leader responds once the batch is committed.
 pub(super) const DEAD_LETTERS: LeaderRpc<Batch, ()> = Rpc::binary(RpcId::DeadLetters);
 
-pub(super) const SHORT_MAX_BYTES: usize = replication::CALL_MAX_BYTES - 1024;
+pub(super) const SHORT_MAX_BYTES: usize = replication::RPC_MAX_BYTES - 1024;
 
 /// To the coordinator. Each queue has encoded its window or change, and gets one outcome.
 pub(super) type StoreRpc = LeaderRpc<Chunks, Uncounted<Stored>>;

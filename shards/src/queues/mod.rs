@@ -6,7 +6,6 @@
 //! instance per shard.
 
 pub(crate) mod busy_members;
-pub(crate) mod calls;
 mod dead_letters;
 mod delay;
 pub(crate) mod delivery;
@@ -18,6 +17,7 @@ mod messages;
 mod metrics;
 mod queue;
 mod reads;
+pub(crate) mod rpcs;
 mod settings;
 mod stores;
 #[cfg(test)]
@@ -88,7 +88,7 @@ impl Feature for Queues {
     }
 
     fn rpcs(&self) -> &'static [RpcHandler] {
-        calls::table()
+        rpcs::table()
     }
 
     fn metrics(&self, broker: &Broker, samples: &mut Samples) {
@@ -177,13 +177,13 @@ async fn remind_leaders(broker: Broker) {
         let (image, settings) = (broker.image(), &broker.options().settings);
         let has_delay = |group: &str| GroupSettings::of(settings, &image, group).number(DELAY) > 0;
         let term_of = |partition| {
-            let group = calls::raft_group(&image, partition)?;
+            let group = rpcs::raft_group(&image, partition)?;
             let term = broker
                 .cluster()
                 .led_in(group)
                 .or_else(|| Some(broker.nodes().leader_of(group)?.term));
             term.map(|it| it.0).filter(|_| round < FOLLOWED_ROUNDS)
         };
-        calls::open(&broker, &broker.coordinators().windows_with_work(&has_delay, &term_of)).await;
+        rpcs::open(&broker, &broker.coordinators().windows_with_work(&has_delay, &term_of)).await;
     }
 }

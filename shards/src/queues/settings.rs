@@ -13,7 +13,7 @@ use crate::config::group_settings::{GroupSettings, BACKOFF, BACKOFF_MAX, DELAY};
 /// The window limit while `groups_max_bytes` is used up.
 const SHORT_WINDOW_LIMIT: i64 = 100;
 /// The records that may wait in one queue, also for their dead letters. With the 20,000 that may be
-/// locked, the stored window then has at most 700 KB, and fits into a call.
+/// locked, the stored window then has at most 700 KB, and fits into an RPC.
 pub(super) const WAITING_LIMIT: usize = 120_000;
 
 #[derive(Clone, Copy)]

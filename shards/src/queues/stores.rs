@@ -1,6 +1,6 @@
 //! Sends changed windows to their coordinators, as a group commit.
 //!
-//! A shard has at most one call in flight to each partition of `__consumer_offsets`. The call carries the changes of
+//! A shard has at most one RPC in flight to each partition of `__consumer_offsets`. The RPC carries the changes of
 //! all windows that wait, and a failed one is repeated until its queues close.
 
 use std::cell::{Cell, RefCell};
@@ -12,19 +12,19 @@ use bytes::Bytes;
 use rt::Instant;
 use wal::GroupId;
 
-use super::calls::{self, RETRY};
 use super::messages::Stored;
 use super::queue::Queue;
+use super::rpcs::{self, RETRY};
 use super::Queues;
 use crate::shard::Broker;
 
-/// A call takes no further window beyond this size. The longest window has about 730 KB.
-pub(super) const CALL_BYTES: usize = replication::CALL_MAX_BYTES / 4;
+/// An RPC takes no further window beyond this size. The longest window has about 730 KB.
+pub(super) const RPC_BYTES: usize = replication::RPC_MAX_BYTES / 4;
 /// A shard sends longer stores of sparse windows at 10 MB/s together, so that it and the coordinators have time for others.
 const UNTHROTTLED_MAX_BYTES: usize = 16 << 10;
 const THROTTLE_TIME_PER_BYTE: Duration = Duration::from_nanos(100);
 
-/// A queue, and the version and the serial number that a call carries.
+/// A queue, and the version and the serial number that an RPC carries.
 type Sent = (Rc<Queue>, u64, u64);
 
 #[derive(Default)]
@@ -55,7 +55,7 @@ impl Stores {
     }
 
     fn enqueue(&self, queue: &Rc<Queue>) {
-        let Some(home) = calls::home(&queue.broker, &queue.group) else { return queue.close() };
+        let Some(home) = rpcs::home(&queue.broker, &queue.group) else { return queue.close() };
         let mut waiting = self.waiting.borrow_mut();
         let waiting = waiting.entry(home).or_insert_with(|| {
             let sending = send_all(queue.broker.clone(), queue.queues.clone(), home);
@@ -73,7 +73,7 @@ impl Stores {
     fn take(&self, home: GroupId, level: u16) -> Option<(Vec<Sent>, Vec<Bytes>)> {
         let (mut queues, mut windows, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut waiting = self.waiting.borrow_mut();
-        while bytes < CALL_BYTES {
+        while bytes < RPC_BYTES {
             let Some(queue) = waiting.get_mut(&home)?.pop_front() else { break };
             queue.is_queued_for_store.set(false);
             if queue.is_open() {
@@ -96,7 +96,7 @@ async fn send_all(broker: Broker, all: Rc<Queues>, home: GroupId) {
         let (level, began) =
             (broker.metadata().with_image(|it| it.format_level()), broker.shard().now());
         let Some((queues, windows)) = all.stores.take(home, level) else { return };
-        let Some(outcomes) = calls::store(&broker, home, windows, level).await else {
+        let Some(outcomes) = rpcs::store(&broker, home, windows, level).await else {
             queues.iter().for_each(|(queue, ..)| all.stores.add(queue));
             broker.shard().sleep(RETRY).await;
             continue;

@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use rt::Instant;
 
 use super::settings::WAITING_LIMIT;
-use super::stores::CALL_BYTES;
+use super::stores::RPC_BYTES;
 use super::window::{Chunk, Holder, Key, Keys, Rules, Verdict, Versions, Wanted, Window};
 
 const END: i64 = 400;
@@ -323,13 +323,13 @@ fn dead_letters_hold_no_lock_and_no_key_until_too_many_wait() {
 }
 
 #[test]
-fn the_longest_window_fits_into_a_call() {
+fn the_longest_window_fits_into_an_rpc() {
     let run = |length, state, delivery_count| stored::Run { length, state, delivery_count };
     let pair = [run(1, RecordState::Available, 24), run(7_669, RecordState::Finished, 0)];
     let window = stored::Window { start: Some(0), runs: pair.repeat(WAITING_LIMIT + 20_000) };
     let fenced = FencedWindow { window, ..FencedWindow::default() };
     let named = NamedWindow { group: "g".repeat(32_767), partition: Default::default(), fenced };
-    assert!(named.encode().len() + CALL_BYTES < replication::CALL_MAX_BYTES - 1024);
+    assert!(named.encode().len() + RPC_BYTES < replication::RPC_MAX_BYTES - 1024);
     assert_eq!(NamedWindow::decode_all(&named.encode()).unwrap(), [named]);
 }
 

@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "have the number 7")]
-    fn a_call_number_is_taken_once() {
+    fn an_rpc_number_is_taken_once() {
         let features = Features::default();
         features.add(Rc::new(Echo));
         assert!(features.handler(7).is_some() && features.handler(8).is_none());

@@ -34,7 +34,7 @@ pub mod validators;
 
 pub use broker::{Broker, META_SHARD};
 pub use controller::offline;
-pub use coordination::{leader_calls, markers, verification};
+pub use coordination::{leader_rpc, markers, verification};
 pub use disks::returned::set_aside_superseded;
 pub use nodes::operator_requests;
 pub(crate) use replicas::partition_table;

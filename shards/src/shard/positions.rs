@@ -99,7 +99,7 @@ pub async fn with_ages(
 ) -> Vec<Option<Position>> {
     let (until, mut pause) = (shard.now() + timeout, RETRY_PAUSES.start);
     let (mut found, mut open) = (vec![None; asked.len()], Vec::from_iter(0..asked.len()));
-    // The leaders' budgets may not suffice for all, so each call begins elsewhere.
+    // The leaders' budgets may not suffice for all, so each RPC begins elsewhere.
     open.rotate_left(shard.wall_ms().unsigned_abs() as usize % asked.len().max(1));
     loop {
         let positions = ask(open.iter().map(|slot| asked[*slot]).collect()).await;

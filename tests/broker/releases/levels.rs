@@ -224,9 +224,9 @@ fn a_refused_member_keeps_an_empty_node_from_bootstrapping() {
 
 /// The purposes of a connection.
 const REQUESTS: u16 = 1;
-const CALL: u16 = 4;
+const RPC: u16 = 4;
 
-/// Node 3 with another release, which opens a connection for calls.
+/// Node 3 with another release, which opens a connection for RPCs.
 struct Mock(TcpStream);
 
 impl Mock {
@@ -238,7 +238,7 @@ impl Mock {
             uuid::Uuid::parse_str(value).unwrap().into_bytes()
         };
         let uuids = [uuid("node_uuid = "), uuid("cluster_id = ")];
-        Mock::greet((node, cluster.raft_ports[node - 1]), CALL, highest, uuids)
+        Mock::greet((node, cluster.raft_ports[node - 1]), RPC, highest, uuids)
     }
 
     fn greet(

@@ -18,7 +18,7 @@ use rt::Mutation;
 use shards::config::Options;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::coordinators::transactions::{self, runtime::Decision};
-use shards::shard::{leader_calls, markers};
+use shards::shard::{leader_rpc, markers};
 
 use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::faults::Stage;
@@ -450,7 +450,7 @@ fn groups_that_are_loaded_get_the_marker_that_is_not_committed_yet() {
             assert_eq!(client.create(1, INPUT, 1, 1).await, 0);
             client.transaction_coordinator("a").await;
             Producer::start(&client, "a", false).await.send_offset("a", 7).await.unwrap();
-            let (group, _) = leader_calls::home_of(&broker.image(), OFFSETS_TOPIC, "a").unwrap();
+            let (group, _) = leader_rpc::home_of(&broker.image(), OFFSETS_TOPIC, "a").unwrap();
             let partition = broker.partition(group).unwrap();
             let open = partition.borrow().producers().active().next().unwrap();
             let producer = transactions::Producer { id: open.producer_id, epoch: open.epoch };

@@ -9,19 +9,19 @@ use net::audit::Origin;
 use shards::api::topics::mirrors::ensure_coordinators;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::{ConfigChange, ConfigResource, Link, Mirror, Stage};
-use shards::shard::leader_calls::home_of;
+use shards::shard::leader_rpc::home_of;
 use shards::Broker;
 
 use super::coordinator::{Copy, Outcome, Position};
 use super::source_groups::{self, SourceGroup};
 use super::{conflicts, reports_of};
-use crate::calls;
 use crate::copy::report::Reports;
 use crate::documents::GroupStatus;
 use crate::notes;
+use crate::rpcs;
 use crate::source::{refusal, Described, Source};
 
-/// In one call to a coordinator.
+/// In one RPC to a coordinator.
 const OFFSETS_AT_ONCE: usize = 1000;
 
 /// The attempt and the ends of each mirror whose offsets are copied.
@@ -209,7 +209,7 @@ async fn send(
             };
             let count = left.iter().take_while(fits).count();
             let (numbers, some): (Vec<_>, Vec<_>) = left.drain(..count).unzip();
-            let response = calls::OFFSETS.send(broker, home, &some).await;
+            let response = rpcs::OFFSETS.send(broker, home, &some).await;
             let silent =
                 vec![Outcome::Failed("its coordinator here does not respond".to_owned()); count];
             outcomes.extend(numbers.into_iter().zip(response.unwrap_or(silent)));

@@ -17,8 +17,8 @@ use shards::Broker;
 
 use super::topics::{self, AllConfigs};
 use super::{source_groups, Selection};
-use crate::calls;
 use crate::documents::Plan;
+use crate::rpcs;
 use crate::source::{refusal, shortened, Described, Source};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -59,8 +59,7 @@ impl Preflight<'_> {
     pub(crate) async fn complete(&self, plan: &mut Plan, configs: &AllConfigs) {
         let Preflight { broker, name, link, .. } = *self;
         let request = (name.to_string(), link.source_cluster.to_string());
-        for (node, failure) in calls::ask_all(broker, &calls::PROBE, &request, PROBE_TIMEOUT).await
-        {
+        for (node, failure) in rpcs::ask_all(broker, &rpcs::PROBE, &request, PROBE_TIMEOUT).await {
             let failure: Option<String> = failure.unwrap_or(Some("it does not respond".to_owned()));
             plan.warnings.extend(failure.map(|why| format!("node {node} cannot copy: {why}")));
         }
@@ -194,7 +193,7 @@ impl Preflight<'_> {
             Some(sizes.get(name)?.values().map(move |it| it.saturating_mul(replicas)))
         });
         let needed = needed.flatten().fold(0, u64::saturating_add);
-        let free = calls::ask_all(self.broker, &calls::SPACE, &(), PROBE_TIMEOUT).await;
+        let free = rpcs::ask_all(self.broker, &rpcs::SPACE, &(), PROBE_TIMEOUT).await;
         let free = free.into_iter().map(|it| it.1).sum::<Option<u64>>();
         let free = free.ok_or("a node does not report its free space")?;
         if needed > free {

@@ -12,7 +12,7 @@ use shards::Broker;
 use wal::{GroupId, Term};
 
 use super::mirrored::is_at_attempt;
-use crate::{calls, Links};
+use crate::{rpcs, Links};
 
 /// For a step of a promotion. The controller asks again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ pub(crate) fn is_changing(stage: Stage) -> bool {
 /// The reports of all leaders that respond.
 pub(crate) async fn gather(broker: &Broker, link: &str, only_changing: bool) -> Reports {
     let request = (link.to_owned(), only_changing);
-    let responses = calls::ask_all(broker, &calls::REPORT, &request, NODE_TIMEOUT).await;
+    let responses = rpcs::ask_all(broker, &rpcs::REPORT, &request, NODE_TIMEOUT).await;
     let mut all =
         Vec::from_iter(responses.into_iter().filter_map(|(_, reports)| reports).flatten());
     all.sort_by_key(|report| report.term);

@@ -4,7 +4,7 @@ pub(crate) mod follower;
 pub(crate) mod leader;
 
 use net::batch::Batch;
-use shards::shard::leader_calls::LeaderRpc;
+use shards::shard::leader_rpc::LeaderRpc;
 use shards::shard::rpc::{Chunks, Malformed, Reader, Rpc, RpcId, Wire};
 
 const READ: LeaderRpc<Position, Read> = Rpc::binary(RpcId::ReadSchemas);

@@ -126,7 +126,7 @@ fn a_name_that_moves_is_followed_and_the_wrong_node_is_not() {
 }
 
 /// Node 2 returns on another machine, while DNS still names the old one, which is off. It finds node 1, and
-/// node 1 finds it where it calls from.
+/// node 1 finds it where it connects from.
 #[test]
 fn a_node_that_has_moved_is_reached_before_dns_knows() {
     let record = Record::default();
@@ -295,10 +295,10 @@ fn a_good_hello_opens_and_wrong_frames_close() {
         assert_eq!(up_to(VERSION_MIN), Ok(VERSION_MIN), "{purpose:?}");
         assert_eq!(up_to(VERSION_MIN - 1), Err(Refusal::Version), "{purpose:?}");
     }
-    let wrong_shards = Hello { target_shards: 5, target: 4, ..hello(Purpose::Call) };
+    let wrong_shards = Hello { target_shards: 5, target: 4, ..hello(Purpose::Rpc) };
     assert_eq!(response_to(wrong_shards), Err(Refusal::Shards));
     let newer =
-        Hello { version_min: VERSION_MAX + 1, version_max: u16::MAX, ..hello(Purpose::Call) };
+        Hello { version_min: VERSION_MAX + 1, version_max: u16::MAX, ..hello(Purpose::Rpc) };
     assert_eq!(response_to(newer), Err(Refusal::Version));
     let unknown =
         Identity { node: NodeId(5), uuid: NodeUuid([5; 16]), ..hello(Purpose::Raft).identity };

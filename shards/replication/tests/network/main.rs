@@ -5,11 +5,11 @@
 
 mod appends;
 mod asking;
-mod calls;
 mod fakes;
 mod handshake;
 mod liveness;
 mod real_groups;
+mod rpc;
 mod sockets;
 mod support;
 mod tls_modes;

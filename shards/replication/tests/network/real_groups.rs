@@ -104,7 +104,7 @@ impl Handlers for Placement {
         Some(node_of(replica))
     }
 
-    fn call(&self, _: NodeId, _: u16, _: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn handle_rpc(&self, _: NodeId, _: u16, _: Bytes) -> LocalFuture<Option<Bytes>> {
         Box::pin(std::future::ready(None))
     }
 }

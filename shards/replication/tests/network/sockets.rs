@@ -78,7 +78,7 @@ fn two_nodes_talk_over_loopback() {
             };
             shard.timeout(timeout, up).await.expect("the peer is found");
             let large = Bytes::from(vec![b'x'; 3 << 20]);
-            let response = net.call(two, place, BULK_KINDS | 1, large.clone(), timeout).await;
+            let response = net.send_rpc(two, place, BULK_KINDS | 1, large.clone(), timeout).await;
             let whole = [format!("2/{own} to 1: ").as_bytes(), &large].concat();
             assert!(response.expect("an answer") == whole, "another answer");
             for index in 1..=200 {
@@ -87,7 +87,7 @@ fn two_nodes_talk_over_loopback() {
                 shard.sleep(Duration::from_micros(200)).await;
             }
             let all = async {
-                while net.call(two, place, 4, Bytes::new(), timeout).await != Ok("200".into()) {
+                while net.send_rpc(two, place, 4, Bytes::new(), timeout).await != Ok("200".into()) {
                     shard.sleep(Duration::from_millis(5)).await;
                 }
             };

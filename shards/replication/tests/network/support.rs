@@ -142,7 +142,7 @@ impl Handlers for ShardRecorder {
 
     /// Kinds: 1 echoes, 2 takes as many ms as the body says, 3 responds with as many bytes,
     /// 4 with the number of messages so far, 5 with its transport; 0x8001 and 0x8002 are 1 and 2 in bulk.
-    fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn handle_rpc(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
         let (shard, node) = (self.shard.clone(), self.node);
         let number = || std::str::from_utf8(&body).ok()?.parse::<u64>().ok();
         let number = number().unwrap_or(0);
@@ -167,10 +167,15 @@ impl Handlers for ShardRecorder {
         })
     }
 
-    fn call_over_tls(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn handle_rpc_over_tls(
+        &self,
+        from: NodeId,
+        kind: u16,
+        body: Bytes,
+    ) -> LocalFuture<Option<Bytes>> {
         match kind {
             5 => Box::pin(std::future::ready(Some("tls".into()))),
-            _ => self.call(from, kind, body),
+            _ => self.handle_rpc(from, kind, body),
         }
     }
 

@@ -57,9 +57,9 @@ fn meet(both: [Option<NodeTls>; 2]) -> ([Found; 2], String) {
                 let (found, other) = (found.clone(), NodeId(3 - node));
                 async move {
                     if shard.id() == ShardId(0) {
-                        let call =
-                            network.call(other, Place::Shard(ShardId(1)), 5, "".into(), SECOND);
-                        let transport = call.await.ok();
+                        let rpc =
+                            network.send_rpc(other, Place::Shard(ShardId(1)), 5, "".into(), SECOND);
+                        let transport = rpc.await.ok();
                         let tested = if have_tls { network.test_tls(other).await } else { None };
                         let failure = tested.and_then(Result::err).map(|it| it.to_string());
                         found.borrow_mut()[node as usize - 1] = Found { transport, failure };
@@ -133,7 +133,7 @@ fn a_plaintext_connection_does_not_displace_one_with_tls() {
             async move {
                 shard.sleep(SECOND).await;
                 let address = shard.resolve("node1", PORT).await.unwrap()[0];
-                for purpose in [Purpose::Heartbeat, Purpose::Raft, Purpose::Call] {
+                for purpose in [Purpose::Heartbeat, Purpose::Raft, Purpose::Rpc] {
                     let stream = shard.connect(address).await.unwrap();
                     send(&stream, vec![hello(purpose).encode()]).await;
                     let read = stream.read_into(&mut BytesMut::new()).await;

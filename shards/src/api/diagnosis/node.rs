@@ -16,7 +16,7 @@ use super::documents::{Cause, GroupState, Subject};
 use crate::api::authorization::review;
 use crate::metrics::activity::{self, shortened, Fetched, GroupUse, Names, Rejected, Row};
 use crate::shard::audit::access::quota_key;
-use crate::shard::coordination::leader_calls::home_of;
+use crate::shard::coordination::leader_rpc::home_of;
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 use crate::shard::Broker;
 

@@ -16,7 +16,7 @@ use super::Groups;
 use crate::api::names::{broker_id, text};
 use crate::api::software::is_librdkafka;
 use crate::api::topics::create_topics;
-use crate::shard::coordination::leader_calls::home_of;
+use crate::shard::coordination::leader_rpc::home_of;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

@@ -33,7 +33,7 @@ use metadata::GroupId;
 use net::{ConnectionContext, ErrorCode};
 
 use super::Admin;
-use crate::shard::coordination::leader_calls::home_of;
+use crate::shard::coordination::leader_rpc::home_of;
 
 /// All operations on a group, as a number of flags: without an authorizer everybody has them.
 pub(super) const GROUP_OPERATIONS: i32 = 3400;

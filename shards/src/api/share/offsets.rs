@@ -33,7 +33,7 @@ use super::{check_level, refusal};
 use crate::api::errors::Refusal;
 use crate::api::groups::{exists, home_of_members, owned, Groups};
 use crate::api::names::{text, topic_name};
-use crate::queues::calls::{bind_to_term, bounds};
+use crate::queues::rpcs::{bind_to_term, bounds};
 use crate::shard::Broker;
 
 /// The leaders that are asked at once for the ends of their partitions.

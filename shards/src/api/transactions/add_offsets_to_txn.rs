@@ -8,7 +8,7 @@ use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::{add, code};
 use crate::api::groups::find_coordinator::ensure_topic;
-use crate::shard::coordination::leader_calls::home_of;
+use crate::shard::coordination::leader_rpc::home_of;
 use crate::shard::Broker;
 
 pub(crate) async fn handle(

@@ -20,7 +20,7 @@ use net::state_limits::Claimant;
 use net::ErrorCode;
 
 use crate::partition::AppendError;
-use crate::shard::coordination::leader_calls::home_of;
+use crate::shard::coordination::leader_rpc::home_of;
 use crate::shard::coordination::verification::VerificationError;
 use crate::shard::Broker;
 

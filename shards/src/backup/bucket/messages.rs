@@ -1,4 +1,4 @@
-//! The RPCs of the backup, and the layouts of their messages. `calls.rs` sends and serves them.
+//! The RPCs of the backup, and the layouts of their messages. `rpcs.rs` sends and serves them.
 //!
 //! `shards/backup/FORMAT.md` has the formats of packs and states.
 
@@ -6,10 +6,10 @@ use backup::format::{Kind, PartitionState, Reference};
 use metadata::NodeId;
 use wal::GroupId;
 
-use super::calls::NoUpload;
 use super::cluster_snapshot::{Standing, Step};
 use super::fill::Progress;
 use super::hold::Stage;
+use super::rpcs::NoUpload;
 use super::upload::{Behind, Report};
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Wire};
 

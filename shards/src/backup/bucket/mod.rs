@@ -1,9 +1,8 @@
 //! What a shard does with the bucket: it notes and uploads its partitions, tiers them, and fills them in a restore.
 //!
-//! The leader of `__meta` tells all nodes when (`crate::backup`), by the calls in `calls.rs`. Each node reads the restore points
+//! The leader of `__meta` tells all nodes when (`crate::backup`), by the RPCs in `rpcs.rs`. Each node reads the restore points
 //! itself, and gives the catalog to its shards (`view.rs`).
 
-pub(crate) mod calls;
 pub(crate) mod cluster_snapshot;
 pub(crate) mod fill;
 mod findings;
@@ -14,6 +13,7 @@ mod offsets;
 pub(crate) mod ownership;
 pub(crate) mod remote_segments;
 mod repair;
+pub(crate) mod rpcs;
 pub(crate) mod scrub;
 pub(crate) mod tiered_storage;
 pub(crate) mod upload;

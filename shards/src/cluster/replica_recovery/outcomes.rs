@@ -20,7 +20,7 @@ use crate::shard::Broker;
 pub(crate) const DESCRIBE: Rpc<GroupId, Description> = Rpc::binary(RpcId::DescribeCommittedLog);
 pub(crate) const LEARN: Rpc<(GroupId, Description), ()> = Rpc::binary(RpcId::LearnCommittedLog);
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Only the last leader epochs are described, so that they fit into a call.
+/// Only the last leader epochs are described, so that they fit into an RPC.
 const EPOCHS_MAX: usize = 1_000;
 
 pub(crate) struct Description {

@@ -18,7 +18,7 @@ use crate::shard::nodes::links::Links;
 use crate::shard::nodes::view::{NodeView, Reason, Service};
 use crate::shard::Broker;
 
-/// Each test of the links has every node call every other one.
+/// Each test of the links has every node send an RPC to every other one.
 const LINKS_VALID_FOR: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::otlp::PREFIX;
 use super::table::Instance;
-use super::{with_table, CALL_TIMEOUT, SUMMARIES};
+use super::{with_table, RPC_TIMEOUT, SUMMARIES};
 use crate::metrics::monitoring::Monitoring;
 use crate::metrics::{Labels, Samples};
 use crate::shard::rpc::silence;
@@ -69,7 +69,7 @@ fn print(instances: &[(String, Instance)]) -> String {
 
 /// Any shard.
 pub async fn of_cluster(broker: &Broker) -> Summaries {
-    let all = SUMMARIES.send_to_all(broker, &(), CALL_TIMEOUT).await;
+    let all = SUMMARIES.send_to_all(broker, &(), RPC_TIMEOUT).await;
     let notes = all.iter().filter(|it| it.1.is_none()).map(|it| silence(it.0)).collect();
     Summaries { clients: merged(all.into_iter().flat_map(|it| it.1).flatten()), notes }
 }

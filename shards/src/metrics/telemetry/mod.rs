@@ -36,7 +36,7 @@ pub(super) const SUMMARIES: Rpc<(), Vec<Summary>> = Rpc::json(RpcId::TelemetrySu
 pub(crate) const PUSH_MAX_BYTES: usize = 1 << 20;
 /// A Java consumer reports about 1.5 KiB for each partition.
 const DECOMPRESSED_MAX_BYTES: usize = 16 << 20;
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// A push delays the later responses of its connection, so it waits no longer for its turn.
 const TIMEOUT: Duration = Duration::from_millis(200);
 const DECODE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -138,7 +138,7 @@ async fn announce(broker: Broker, client: Client) {
     let moved = (client.user, client.instance.into_bytes());
     let others = Vec::from_iter(broker.image().brokers().map(|it| it.id));
     let others = others.into_iter().filter(|it| *it != broker.node_id());
-    rt::join_all(others.map(|it| MOVED.send_if_alive(&broker, it, &moved, CALL_TIMEOUT))).await;
+    rt::join_all(others.map(|it| MOVED.send_if_alive(&broker, it, &moved, RPC_TIMEOUT))).await;
 }
 
 pub(super) fn forget(broker: &Broker, user: &str, instance: Uuid) {

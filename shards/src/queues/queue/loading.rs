@@ -12,7 +12,7 @@ use wal::Term;
 use super::{Noted, Queue};
 use crate::config::group_settings::OffsetReset;
 use crate::partition::{confirm_leader, epoch_of};
-use crate::queues::calls;
+use crate::queues::rpcs;
 use crate::queues::window::Window;
 use crate::shard::replicas::time_search::search;
 
@@ -58,7 +58,7 @@ impl Queue {
         asked.fenced.serial = self.term.0;
         asked.fenced.window.start = Some(self.partition.borrow().log_end());
         loop {
-            let (mut stored, notes) = calls::load(&self.broker, asked.clone()).await?;
+            let (mut stored, notes) = rpcs::load(&self.broker, asked.clone()).await?;
             if stored.term == self.term.0 {
                 return Ok((stored, notes));
             }

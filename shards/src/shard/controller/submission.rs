@@ -11,7 +11,7 @@ use metadata::{
 };
 use net::audit::Origin;
 use raft::driver::ProposeError;
-use replication::{CallError, Place};
+use replication::{Place, RpcTransportError};
 use rt::Instant;
 
 use super::{levels, Controller, Inner, Placed};
@@ -237,9 +237,9 @@ async fn propose_at(
         Err(RpcError::Malformed(error)) => {
             SubmitError::Unavailable(format!("node {node} gave a malformed response: {error}"))
         }
-        Err(RpcError::Transport(CallError::Long(..))) => SubmitError::TooLarge,
+        Err(RpcError::Transport(RpcTransportError::Long(..))) => SubmitError::TooLarge,
         Err(RpcError::Transport(error)) if error.is_unsent() => return Err(Unplaced::NotLeader),
-        Err(RpcError::Transport(CallError::Timeout { .. })) => SubmitError::TimedOut,
+        Err(RpcError::Transport(RpcTransportError::Timeout { .. })) => SubmitError::TimedOut,
         Err(RpcError::Transport(error)) => SubmitError::Unavailable(error.to_string()),
     };
     Err(Unplaced::Failed(error))

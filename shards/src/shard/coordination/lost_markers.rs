@@ -13,7 +13,7 @@ use coordinators::transactions::{Producer, TRANSACTIONS_TOPIC};
 use net::builder::Marker;
 use wal::GroupId;
 
-use super::leader_calls::LeaderRpc;
+use super::leader_rpc::LeaderRpc;
 use super::markers;
 use crate::partition::doubts::Doubt;
 use crate::partition::{epoch_of, PartitionRef};
@@ -25,7 +25,7 @@ pub(crate) const INQUIRE: LeaderRpc<Vec<OpenTransaction>, Uncounted<ReportedFate
     Rpc::binary(RpcId::TransactionOutcomes);
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Transactions in one request, so that it fits into a call.
+/// Transactions in one request, so that it fits into an RPC.
 const INQUIRIES_MAX: usize = 500;
 /// The number of partitions that are checked before other tasks run.
 const PARTITIONS_AT_ONCE: usize = 1024;
@@ -133,8 +133,8 @@ fn homes(broker: &Broker) -> Vec<GroupId> {
 async fn inquire(broker: &Broker, doubts: &[(PartitionRef, Doubt)]) -> Vec<Option<Fate>> {
     let asked = homes(broker);
     let request = doubts.iter().map(open_transaction).collect();
-    let calls = asked.iter().map(|home| INQUIRE.send(broker, *home, &request));
-    let responses = rt::join_all(calls.collect::<Vec<_>>()).await;
+    let rpcs = asked.iter().map(|home| INQUIRE.send(broker, *home, &request));
+    let responses = rt::join_all(rpcs.collect::<Vec<_>>()).await;
     let fate = |place: usize| {
         let mut combined = Some(Fate::UnknownProducer);
         for response in &responses {

@@ -13,7 +13,7 @@ use net::builder::Marker;
 use net::LocalFuture;
 
 use super::coordinator_log::committed;
-use super::leader_calls::LeaderRpc;
+use super::leader_rpc::LeaderRpc;
 use crate::partition::{Outcome, PartitionRef};
 use crate::shard::broker::Inner;
 use crate::shard::rpc::{Malformed, Reader, Rpc, RpcId, Trailing, Wire};

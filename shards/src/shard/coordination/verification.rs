@@ -13,7 +13,7 @@ use net::batch::{Batch, BatchHeader};
 use rt::local::oneshot;
 use wal::GroupId;
 
-use super::leader_calls::{home_of, LeaderRpc};
+use super::leader_rpc::{home_of, LeaderRpc};
 use super::lost_markers;
 use crate::partition::backlog::Begun;
 use crate::partition::failed_batches::Boundary;

@@ -20,7 +20,7 @@ use crate::partition::{PartitionRef, Remote};
 use crate::shard::Broker;
 
 /// No read begins after the first time, and none takes more than the second. Their sum must stay
-/// below the timeout of the call. With more, monitoring would take more of a disk from consumers.
+/// below the timeout of the RPC. With more, monitoring would take more of a disk from consumers.
 const READING_TIME: Duration = Duration::from_millis(200);
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// What a search reads at once after its first batch.

@@ -1,7 +1,7 @@
-//! Confirms the leadership of many partitions with one call to each peer, which wakes no quiescent group.
+//! Confirms the leadership of many partitions with one RPC to each peer, which wakes no quiescent group.
 //!
-//! A leader that was paused or isolated may have been replaced without knowing it. Each call begins after the request
-//! that it serves, so nothing relies on a lease. A partition that the calls do not confirm, as with peers of 0.7.0,
+//! A leader that was paused or isolated may have been replaced without knowing it. Each RPC begins after the request
+//! that it serves, so nothing relies on a lease. A partition that the RPCs do not confirm, as with peers of 0.7.0,
 //! takes a round of its Raft group. On the shard of the partitions.
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use crate::shard::Broker;
 /// For each group, the response has the replica on that node which follows this leader in this term, or 0.
 pub(crate) const WITNESS: Rpc<Vec<Leadership>, Uncounted<ReplicaId>> =
     Rpc::binary(RpcId::ConfirmLeadership);
-/// The most groups in a call. Each step of it then takes a fraction of a millisecond.
+/// The most groups in an RPC. Each step of it then takes a fraction of a millisecond.
 pub(crate) const GROUPS_MAX: usize = 1024;
 /// Rounds of Raft groups for one request. More would count as an overload of the shard.
 const ROUNDS_AT_ONCE: usize = 128;
@@ -45,7 +45,7 @@ struct Doubt {
 
 /// For each of at most [`GROUPS_MAX`] groups, what [`confirm_leader`] returns for its partition.
 pub(crate) async fn confirm(broker: &Broker, groups: &[GroupId]) -> Vec<bool> {
-    let mut confirmed = by_calls(broker, groups).await;
+    let mut confirmed = by_rpcs(broker, groups).await;
     let open = Vec::from_iter((0..groups.len()).filter(|at| !confirmed[*at]));
     let by_round = async |at: &usize| match broker.partition(groups[*at]) {
         Some(partition) => confirm_leader(&partition).await,
@@ -59,7 +59,7 @@ pub(crate) async fn confirm(broker: &Broker, groups: &[GroupId]) -> Vec<bool> {
 }
 
 /// Returns as soon as each group has a majority, so a distant or paused node delays nothing.
-async fn by_calls(broker: &Broker, groups: &[GroupId]) -> Vec<bool> {
+async fn by_rpcs(broker: &Broker, groups: &[GroupId]) -> Vec<bool> {
     let doubt = |group: &GroupId| {
         broker.partition(*group).filter(|it| it.borrow().is_leader())?;
         Some(Doubt { group: *group, claim: broker.groups().claim(*group)?, witnesses: Vec::new() })
@@ -78,10 +78,10 @@ async fn by_calls(broker: &Broker, groups: &[GroupId]) -> Vec<bool> {
             asked.entry(node).or_default().push((at, doubt.group, doubt.claim));
         }
     }
-    let mut calls =
+    let mut rpcs =
         FuturesUnordered::from_iter(asked.iter().map(|(node, it)| ask(broker, *node, it)));
     while !doubts.iter().flatten().all(is_confirmed)
-        && let Some(witnesses) = calls.next().await
+        && let Some(witnesses) = rpcs.next().await
     {
         for (at, witness) in witnesses {
             doubts[at].iter_mut().for_each(|doubt| doubt.witnesses.push(witness));

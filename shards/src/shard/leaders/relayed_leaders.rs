@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{NodeId, META_GROUP};
-use replication::{Place, CALL_MAX_BYTES};
+use replication::{Place, RPC_MAX_BYTES};
 use wal::{GroupId, Term};
 
 use crate::shard::nodes::RemoteLeader;
@@ -76,7 +76,7 @@ pub(crate) fn respond(broker: &Broker, asked: Vec<NodeId>) -> Option<Heard> {
         let led = broker.nodes().led_by(node).into_iter();
         let led = Vec::from_iter(led.map(|(group, it)| (group, it.term, it.in_sync)));
         let with_node = response_bytes + entry_bytes(&led);
-        if with_node <= CALL_MAX_BYTES {
+        if with_node <= RPC_MAX_BYTES {
             response_bytes = with_node;
             heard.push((node, led));
         }

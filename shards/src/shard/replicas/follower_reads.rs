@@ -20,9 +20,9 @@ use crate::shard::Broker;
 pub(crate) const FOLLOWER_READS: Rpc<GroupId, ()> = Rpc::binary(RpcId::FollowerReads);
 const RENEW_AFTER: Duration = Duration::from_secs(30);
 const VALID_FOR: Duration = Duration::from_secs(90);
-/// The time limit of a call, and the pause after one that has failed.
+/// The time limit of an RPC, and the pause after one that has failed.
 const TIMEOUT: Duration = Duration::from_secs(2);
-const CALLS_AT_ONCE: usize = 32;
+const RPCS_AT_ONCE: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct FollowerReads {
@@ -56,7 +56,7 @@ pub(crate) async fn run(broker: Broker) {
     let mut swept_at = broker.shard().now();
     loop {
         let _ = broker.shard().timeout(RENEW_AFTER, reads.added.notified()).await;
-        for groups in Vec::from_iter(reads.due.take()).chunks(CALLS_AT_ONCE) {
+        for groups in Vec::from_iter(reads.due.take()).chunks(RPCS_AT_ONCE) {
             rt::join_all(groups.iter().map(|(group, term)| ask(&broker, *group, *term))).await;
         }
         let now = broker.shard().now();

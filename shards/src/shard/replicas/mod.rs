@@ -7,7 +7,7 @@ pub(crate) mod keeping;
 mod leftovers;
 pub(crate) mod partition_table;
 pub mod placement;
-pub(crate) mod producer_calls;
+pub(crate) mod producer_rpcs;
 pub(crate) mod proof;
 pub(crate) mod replica_states;
 pub(crate) mod scrub;

@@ -34,7 +34,7 @@ use crate::partition::validated::Validation;
 use crate::partition::{Identity, Partition, PartitionRef};
 use crate::shard::controller::rebuild;
 use crate::shard::leaders::leaderships::campaign_in_turn;
-use crate::shard::replicas::producer_calls::OtherReplicas;
+use crate::shard::replicas::producer_rpcs::OtherReplicas;
 use crate::shard::{nodes, Broker, META_SHARD};
 
 pub use crate::shard::replicas::storage::FIRST_INDEX;

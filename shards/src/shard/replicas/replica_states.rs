@@ -13,7 +13,7 @@ use crate::shard::{Broker, META_SHARD};
 /// A replica that is not open yet is missing from the response.
 pub(crate) const REPLICA_STATES: Rpc<Vec<GroupId>, Reports> = Rpc::binary(RpcId::ReplicaStates);
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Groups in one request, and the length of a text in the response, so that it fits into a call.
+/// Groups in one request, and the length of a text in the response, so that it fits into an RPC.
 const GROUPS_MAX: usize = 500;
 const TROUBLE_MAX_CHARS: usize = 300;
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::NodeId;
-use replication::{CallError, Network, Place};
+use replication::{Network, Place, RpcTransportError};
 use rt::ShardId;
 use serde::de::DeserializeOwned;
 use serde::Serialize;
@@ -40,7 +40,7 @@ pub struct Rpc<Q, R, To = ToNode> {
     to: PhantomData<To>,
 }
 
-/// The sender names the node. See [`crate::shard::leader_calls::LeaderRpc`] for the other choice.
+/// The sender names the node. See [`crate::shard::leader_rpc::LeaderRpc`] for the other choice.
 pub struct ToNode;
 
 /// Converts between a value and a whole message.
@@ -53,7 +53,7 @@ pub(crate) struct Codec<T> {
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
     #[error(transparent)]
-    Transport(#[from] CallError),
+    Transport(#[from] RpcTransportError),
     /// The request may have been executed.
     #[error(transparent)]
     Malformed(#[from] Malformed),
@@ -106,7 +106,7 @@ impl<Q, R> Rpc<Q, R> {
         timeout: Duration,
     ) -> Result<R, RpcError> {
         let request = (self.request.encode)(request)?;
-        let response = network.call(node, place, self.id as u16, request, timeout).await?;
+        let response = network.send_rpc(node, place, self.id as u16, request, timeout).await?;
         Ok((self.response.decode)(response)?)
     }
 

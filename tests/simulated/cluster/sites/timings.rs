@@ -46,7 +46,7 @@ fn the_ends_of_many_partitions_take_one_round_trip() {
     let time = |plan: Plan| {
         plan.with_topic("fra", PARTITIONS).ask(async |client| {
             let request = requests::list_offsets(TOPIC, &Vec::from_iter(0..PARTITIONS as i32), -1);
-            // The first request also opens the connections for calls.
+            // The first request also opens the connections for RPCs.
             client.call(1, &request, 5).await;
             let since = client.shard.now();
             let response = client.call(1, &request, 5).await;

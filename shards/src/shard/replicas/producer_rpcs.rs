@@ -26,7 +26,7 @@ pub(crate) const BATCHES: Rpc<BatchesRequest, Bytes> = Rpc::binary(RpcId::Compac
 const CHUNK_MAX_BYTES: usize = 1 << 20;
 /// For a chunk of the usual size.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A call waits for a throttle at most so often and so long.
+/// An RPC waits for a throttle at most so often and so long.
 const THROTTLED_PAUSES: u32 = 10;
 const THROTTLED_PAUSE: Duration = Duration::from_millis(10);
 /// Each chunk reads at least one whole batch, so shorter ones would repeat more of that.
@@ -149,7 +149,7 @@ pub(crate) async fn read_batches(broker: &Broker, request: BatchesRequest) -> Op
     Some(chunk)
 }
 
-/// How long a chunk the throttles allow. Waiting for them would hold one of the few calls that urgent
+/// How long a chunk the throttles allow. Waiting for them would hold one of the few RPCs that urgent
 /// copies need too. So a follower soon gets a single byte, since none would mean the end, and asks again.
 async fn allowed_bytes(broker: &Broker, group: GroupId) -> u64 {
     for _ in 0..THROTTLED_PAUSES {

@@ -78,7 +78,7 @@ fn send(broker: &Broker, group: GroupId, id: RpcId, request: &Bytes) -> LocalFut
     Box::pin(async move {
         let (node, request) = remote?;
         let network = broker.nodes().network()?;
-        network.call(node, Place::Group(group), id as u16, request, TIMEOUT).await.ok()
+        network.send_rpc(node, Place::Group(group), id as u16, request, TIMEOUT).await.ok()
     })
 }
 

@@ -22,7 +22,7 @@ use super::messages::{
 };
 use super::{busy_members, leases, Queues};
 use crate::partition::{Outcome, PartitionRef};
-use crate::shard::coordination::leader_calls::home_of;
+use crate::shard::coordination::leader_rpc::home_of;
 use crate::shard::rpc::{Chunks, RpcHandler, Trailing, Uncounted, Wire};
 use crate::shard::Broker;
 
@@ -211,10 +211,10 @@ async fn respond_to_open_all(broker: &Broker, home: &PartitionRef, group: String
 pub(super) async fn open(broker: &Broker, windows: &[(String, PartitionId)]) {
     for some in windows.chunks(OPENED_AT_ONCE) {
         let image = broker.image();
-        let calls = some.iter().filter_map(|(group, partition)| {
+        let rpcs = some.iter().filter_map(|(group, partition)| {
             Some(OPEN.send(broker, raft_group(&image, *partition)?, &GroupName(group.clone())))
         });
-        rt::join_all(calls).await;
+        rt::join_all(rpcs).await;
     }
 }
 

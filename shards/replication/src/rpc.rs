@@ -13,7 +13,7 @@ use rt::local::oneshot;
 use rt::{Semaphore, ShardId};
 use wal::{shard_of, GroupId, NodeId};
 
-use crate::config::{BULK_KINDS, BULK_MAX_BYTES, CALL_MAX_BYTES};
+use crate::config::{BULK_KINDS, BULK_MAX_BYTES, RPC_MAX_BYTES};
 use crate::frame::{Kind, Request, Response, Status};
 use crate::hello::Purpose;
 use crate::link::Link;
@@ -30,7 +30,7 @@ pub enum Place {
 
 /// Why a request has no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CallError {
+pub enum RpcTransportError {
     #[error("node {0} is not a peer of this node")]
     NoPeer(NodeId),
     /// The request has not left this node.
@@ -52,19 +52,19 @@ pub enum CallError {
     LongResponse(NodeId),
 }
 
-impl CallError {
+impl RpcTransportError {
     /// The request was certainly not executed, and never will be.
     pub fn is_unsent(&self) -> bool {
         match self {
-            CallError::Timeout { unsent, .. } => *unsent,
-            CallError::Lost(_) | CallError::LongResponse(_) => false,
+            RpcTransportError::Timeout { unsent, .. } => *unsent,
+            RpcTransportError::Lost(_) | RpcTransportError::LongResponse(_) => false,
             _ => true,
         }
     }
 }
 
 /// The requests of one link.
-pub(crate) struct Calls {
+pub(crate) struct PendingRpcs {
     waiting: RefCell<BTreeMap<u64, Waiting>>,
     slots: Semaphore,
 }
@@ -80,9 +80,9 @@ enum Outcome {
     Lost,
 }
 
-impl Calls {
-    pub(crate) fn new(slots: u64) -> Calls {
-        Calls { waiting: RefCell::default(), slots: Semaphore::new(slots) }
+impl PendingRpcs {
+    pub(crate) fn new(slots: u64) -> PendingRpcs {
+        PendingRpcs { waiting: RefCell::default(), slots: Semaphore::new(slots) }
     }
 
     pub(crate) fn sent(&self, id: u64) {
@@ -104,7 +104,7 @@ impl Calls {
     pub(crate) fn fail_sent(&self) {
         let sent: Vec<u64> = {
             let waiting = self.waiting.borrow();
-            waiting.iter().filter(|(_, call)| call.is_sent).map(|(id, _)| *id).collect()
+            waiting.iter().filter(|(_, rpc)| rpc.is_sent).map(|(id, _)| *id).collect()
         };
         for id in sent {
             self.finish(id, Outcome::Lost);
@@ -129,10 +129,10 @@ struct Pending {
 impl Pending {
     /// True if the request had not been sent, and now never will be.
     fn withdraw(&self) -> bool {
-        let waiting = self.link.calls.waiting.borrow_mut().remove(&self.id);
-        let is_unsent = waiting.is_some_and(|call| !call.is_sent);
+        let waiting = self.link.rpcs.waiting.borrow_mut().remove(&self.id);
+        let is_unsent = waiting.is_some_and(|rpc| !rpc.is_sent);
         if is_unsent {
-            self.link.outbox().withdraw(Sender::Call(self.id));
+            self.link.outbox().withdraw(Sender::Rpc(self.id));
         }
         is_unsent
     }
@@ -146,54 +146,57 @@ impl Drop for Pending {
 
 impl Network {
     /// Sends a request to another node and waits at most `timeout` for the response.
-    pub async fn call(
+    pub async fn send_rpc(
         &self,
         node: NodeId,
         place: Place,
         kind: u16,
         body: Bytes,
         timeout: Duration,
-    ) -> Result<Bytes, CallError> {
-        let call =
-            async move |network: Network| network.call_here(node, place, kind, body, timeout).await;
-        match self.inner.relay_of_call(node, place) {
-            Some(relay) => Box::pin(self.inner.call_on(relay, (node, timeout), call)).await,
-            None => call(self.clone()).await,
+    ) -> Result<Bytes, RpcTransportError> {
+        let send_rpc = async move |network: Network| {
+            network.send_rpc_here(node, place, kind, body, timeout).await
+        };
+        match self.inner.relay_of_rpc(node, place) {
+            Some(relay) => Box::pin(self.inner.send_rpc_on(relay, (node, timeout), send_rpc)).await,
+            None => send_rpc(self.clone()).await,
         }
     }
 
-    async fn call_here(
+    async fn send_rpc_here(
         &self,
         node: NodeId,
         place: Place,
         kind: u16,
         body: Bytes,
         timeout: Duration,
-    ) -> Result<Bytes, CallError> {
+    ) -> Result<Bytes, RpcTransportError> {
         let (purpose, max_bytes) = match kind {
             BULK_KINDS.. => (Purpose::Bulk, BULK_MAX_BYTES),
-            _ => (Purpose::Call, CALL_MAX_BYTES),
+            _ => (Purpose::Rpc, RPC_MAX_BYTES),
         };
         if body.len() > max_bytes {
-            return Err(CallError::Long(body.len(), max_bytes));
+            return Err(RpcTransportError::Long(body.len(), max_bytes));
         }
         let net = &self.inner;
         let deadline = net.shard.now() + timeout;
-        let link = match net.shard.timeout(timeout, net.call_link(node, place, purpose)).await {
+        let link = match net.shard.timeout(timeout, net.rpc_link(node, place, purpose)).await {
             Ok(link) => link?,
-            Err(rt::Elapsed) => return Err(CallError::Timeout { node, timeout, unsent: true }),
+            Err(rt::Elapsed) => {
+                return Err(RpcTransportError::Timeout { node, timeout, unsent: true })
+            }
         };
-        let Ok(_slot) = net.shard.timeout_at(deadline, link.calls.slots.acquire(1)).await else {
-            return Err(CallError::Timeout { node, timeout, unsent: true });
+        let Ok(_slot) = net.shard.timeout_at(deadline, link.rpcs.slots.acquire(1)).await else {
+            return Err(RpcTransportError::Timeout { node, timeout, unsent: true });
         };
-        let id = net.next_call();
+        let id = net.next_rpc();
         let (sender, reply) = oneshot::oneshot();
-        link.calls.waiting.borrow_mut().insert(id, Waiting { is_sent: false, sender });
+        link.rpcs.waiting.borrow_mut().insert(id, Waiting { is_sent: false, sender });
         let pending = Pending { link: Rc::clone(&link), id };
         let left = deadline.saturating_since(net.shard.now());
         let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
         let request = Request { id, timeout_ms, kind, body }.encode();
-        let frame = QueuedFrame::new(Kind::Request, request, Sender::Call(id));
+        let frame = QueuedFrame::new(Kind::Request, request, Sender::Rpc(id));
         let exchange = async {
             link.outbox().push_when_space_is_free(frame).await;
             reply.await
@@ -201,34 +204,34 @@ impl Network {
         match net.shard.timeout(left, exchange).await {
             Err(rt::Elapsed) => {
                 let unsent = pending.withdraw();
-                Err(CallError::Timeout { node, timeout, unsent })
+                Err(RpcTransportError::Timeout { node, timeout, unsent })
             }
             Ok(Ok(Outcome::Response(response))) => match response.status {
                 Status::Ok => Ok(response.body),
-                Status::Refused => Err(CallError::Refused(node)),
-                Status::Late => Err(CallError::Timeout { node, timeout, unsent: false }),
-                Status::Long => Err(CallError::LongResponse(node)),
+                Status::Refused => Err(RpcTransportError::Refused(node)),
+                Status::Late => Err(RpcTransportError::Timeout { node, timeout, unsent: false }),
+                Status::Long => Err(RpcTransportError::LongResponse(node)),
             },
-            Ok(Ok(Outcome::Unsent)) => Err(CallError::Unreachable(node)),
+            Ok(Ok(Outcome::Unsent)) => Err(RpcTransportError::Unreachable(node)),
             // The sender is dropped only together with the link, when the peer is removed.
-            Ok(Ok(Outcome::Lost) | Err(oneshot::Canceled)) => Err(CallError::Lost(node)),
+            Ok(Ok(Outcome::Lost) | Err(oneshot::Canceled)) => Err(RpcTransportError::Lost(node)),
         }
     }
 }
 
 impl Inner {
     /// The link for requests to a shard or group, as soon as the peer's number of shards is known.
-    async fn call_link(
+    async fn rpc_link(
         self: &Rc<Inner>,
         node: NodeId,
         place: Place,
         purpose: Purpose,
-    ) -> Result<Rc<Link>, CallError> {
-        let peer = self.peer(node).ok_or(CallError::NoPeer(node))?;
+    ) -> Result<Rc<Link>, RpcTransportError> {
+        let peer = self.peer(node).ok_or(RpcTransportError::NoPeer(node))?;
         loop {
             let changed = peer.changed.notified();
             if peer.is_gone() {
-                return Err(CallError::Unreachable(node));
+                return Err(RpcTransportError::Unreachable(node));
             }
             if let Some(reached) = peer.reached_now() {
                 let shard = match place {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shards::metadata::NodeId;
-use shards::shard::leader_calls::LeaderRpc;
+use shards::shard::leader_rpc::LeaderRpc;
 use shards::shard::rpc::{Rpc, RpcHandler, RpcId};
 use shards::Broker;
 

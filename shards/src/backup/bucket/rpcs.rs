@@ -68,8 +68,8 @@ pub(crate) async fn follow(broker: &Broker, node: NodeId, failure: Option<&str>)
 pub(crate) async fn hold(broker: &Broker, stopping: &[NodeId], stage: hold::Stage) -> bool {
     let request = (stage, stopping.to_vec());
     let nodes = live_nodes(broker).into_iter();
-    let calls = nodes.map(|node| ask(broker, node, &HOLD, &request, cluster_snapshot::PAUSE_MAX));
-    rt::join_all(calls).await.iter().all(Option::is_some)
+    let rpcs = nodes.map(|node| ask(broker, node, &HOLD, &request, cluster_snapshot::PAUSE_MAX));
+    rt::join_all(rpcs).await.iter().all(Option::is_some)
 }
 
 pub(crate) async fn standings(
@@ -125,14 +125,14 @@ async fn ask<Q, R>(
     if node == broker.node_id() {
         return rpc.send_to_self(broker, META_SHARD, request).await;
     }
-    let call =
+    let sending =
         rpc.send(broker.nodes().network()?, node, Place::Shard(META_SHARD), request, timeout);
     let gone = async {
         while broker.nodes().is_alive(node) {
             broker.shard().sleep(LIVENESS_CHECK).await;
         }
     };
-    match rt::either(call, gone).await {
+    match rt::either(sending, gone).await {
         rt::Either::Left(response) => response.ok(),
         rt::Either::Right(()) => None,
     }

@@ -18,7 +18,7 @@ use crate::shard::feature::Feature;
 use crate::shard::health::{self, Problem};
 use crate::shard::leaders::{confirmation, leader_moves, reach, relayed_leaders};
 use crate::shard::nodes::addresses;
-use crate::shard::replicas::producer_calls::{self, BATCHES, PRODUCERS};
+use crate::shard::replicas::producer_rpcs::{self, BATCHES, PRODUCERS};
 use crate::shard::replicas::{compaction, follower_reads, replica_states, source};
 use crate::shard::rpc::RpcHandler;
 use crate::shard::Broker;
@@ -55,8 +55,8 @@ impl Feature for Core {
             node_tls::NODE_TLS, Meta, tested => Some(node_tls::respond(&broker, &tested).await);
             diagnosis::DIAGNOSIS, Meta, request => Some(diagnosis::respond(&broker, request).await);
             controller::SNAPSHOT_CHUNK, Meta, (index, position) => broker.controller().snapshot_chunk(index, position);
-            PRODUCERS, Any, (replica, after) => producer_calls::read_producers(&broker, replica, after);
-            BATCHES, Any, request => producer_calls::read_batches(&broker, request).await;
+            PRODUCERS, Any, (replica, after) => producer_rpcs::read_producers(&broker, replica, after);
+            BATCHES, Any, request => producer_rpcs::read_batches(&broker, request).await;
         }
     }
 
