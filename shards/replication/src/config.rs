@@ -19,8 +19,8 @@ pub const BULK_MAX_BYTES: usize = 16 << 20;
 pub const BULK_KINDS: u16 = 0x8000;
 /// The longest request or response during the formation of a cluster.
 pub(crate) const FORMATION_MAX_BYTES: usize = 64 << 10;
-/// The longest notice.
-pub const NOTICE_MAX_BYTES: usize = 256 << 10;
+/// The longest one-way message.
+pub const ONE_WAY_MAX_BYTES: usize = 256 << 10;
 
 /// The identity of this node, and where and how it accepts connections.
 #[derive(Debug, Clone)]

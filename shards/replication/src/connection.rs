@@ -10,9 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use rt::{Either, Instant, Shard};
 
-use crate::config::{Limits, BULK_MAX_BYTES, FORMATION_MAX_BYTES, NOTICE_MAX_BYTES, RPC_MAX_BYTES};
+use crate::config::{
+    Limits, BULK_MAX_BYTES, FORMATION_MAX_BYTES, ONE_WAY_MAX_BYTES, RPC_MAX_BYTES,
+};
 use crate::frame::{
-    count_raft, Batch, FrameError, Kind, Verified, HEADER_BYTES, NOTICE_HEADER_BYTES,
+    count_raft, Batch, FrameError, Kind, Verified, HEADER_BYTES, ONE_WAY_HEADER_BYTES,
     REQUEST_HEADER_BYTES,
 };
 use crate::hello::Purpose;
@@ -153,7 +155,7 @@ pub(crate) fn max_bytes(
         (_, Kind::Ping | Kind::Pong) => Ok(8),
         (Purpose::Raft, Kind::Raft) => Ok(limits.raft_frame_max_bytes),
         (Purpose::Heartbeat, Kind::Raft) => Ok(BEATS_MAX_BYTES),
-        (Purpose::Heartbeat, Kind::Notice) => Ok(NOTICE_HEADER_BYTES + NOTICE_MAX_BYTES),
+        (Purpose::Heartbeat, Kind::Notice) => Ok(ONE_WAY_HEADER_BYTES + ONE_WAY_MAX_BYTES),
         (Purpose::Rpc, Kind::Request | Kind::Response) => with_header(RPC_MAX_BYTES),
         (Purpose::Bulk, Kind::Request | Kind::Response) => with_header(BULK_MAX_BYTES),
         (Purpose::Formation, Kind::Request | Kind::Response) => with_header(FORMATION_MAX_BYTES),

@@ -20,7 +20,7 @@ pub enum Kind {
     Pong = 2,
     /// Messages between replicas, one after the other, as `raft::transport` encodes them.
     Raft = 3,
-    /// A notice for every shard of the peer.
+    /// A one-way message for every shard of the peer. Error messages show this name.
     Notice = 4,
     Request = 5,
     Response = 6,
@@ -260,31 +260,31 @@ impl Response {
     }
 }
 
-/// A notice on the wire.
+/// A one-way message on the wire.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Notice {
+pub struct OneWayMessage {
     pub kind: u16,
     pub body: Bytes,
 }
 
-/// The bytes of a notice before its body.
-pub(crate) const NOTICE_HEADER_BYTES: usize = 4;
+/// The bytes of a one-way message before its body.
+pub(crate) const ONE_WAY_HEADER_BYTES: usize = 4;
 
-impl Notice {
+impl OneWayMessage {
     pub(crate) fn encode(self) -> Vec<Bytes> {
-        let mut head = BytesMut::with_capacity(NOTICE_HEADER_BYTES);
+        let mut head = BytesMut::with_capacity(ONE_WAY_HEADER_BYTES);
         head.put_u16_le(self.kind);
         head.put_u16_le(0);
         vec![head.freeze(), self.body]
     }
 
-    pub(crate) fn decode(mut frame: Bytes) -> Result<Notice, FrameError> {
-        if frame.len() < NOTICE_HEADER_BYTES {
+    pub(crate) fn decode(mut frame: Bytes) -> Result<OneWayMessage, FrameError> {
+        if frame.len() < ONE_WAY_HEADER_BYTES {
             return Err(FrameError::Body(Kind::Notice));
         }
         let kind = frame.get_u16_le();
         frame.advance(2);
-        Ok(Notice { kind, body: frame })
+        Ok(OneWayMessage { kind, body: frame })
     }
 }
 

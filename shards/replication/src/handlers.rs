@@ -65,8 +65,8 @@ pub trait Handlers {
         self.handle_rpc(from, kind, body)
     }
 
-    /// A notice from a peer. Each shard gets every notice, in the order in which a node sent them.
-    fn notice(&self, from: NodeId, kind: u16, body: &Bytes) {
+    /// A one-way message from a peer. Each shard gets every one, in the order in which a node sent them.
+    fn handle_one_way(&self, from: NodeId, kind: u16, body: &Bytes) {
         let _ = (from, kind, body);
     }
 

@@ -16,7 +16,7 @@ use wal::NodeId;
 use crate::config::Limits;
 use crate::connection::{Connection, Sink, BEATS_MAX_BYTES};
 use crate::dial::{Backoff, ConnectError, Destination};
-use crate::frame::{FrameError, Kind, Notice};
+use crate::frame::{FrameError, Kind, OneWayMessage};
 use crate::handlers::{PeerChange, PeerEvent};
 use crate::hello::Purpose;
 use crate::incarnations::Process;
@@ -199,9 +199,9 @@ impl Inner {
         }
     }
 
-    pub(crate) fn send_notice(&self, node: NodeId, notice: Notice) {
+    pub(crate) fn send_one_way(&self, node: NodeId, one_way: OneWayMessage) {
         let shard = heartbeat_shard(node, self.shard.count());
-        if !self.shard_queues.send(shard, ShardMessage::Notify { node, notice }) {
+        if !self.shard_queues.send(shard, ShardMessage::SendOneWay { node, one_way }) {
             self.stats.dropped(Loss::QueueFull);
         }
     }

@@ -47,7 +47,7 @@ pub enum Purpose {
     Formation = 1,
     /// Appends in one direction, their responses in the other.
     Raft = 2,
-    /// Heartbeats, votes, notices.
+    /// Heartbeats, votes, one-way messages.
     Heartbeat = 3,
     Rpc = 4,
     /// RPCs that transfer much data.

@@ -25,7 +25,7 @@ use crate::admission::check_hello;
 use crate::config::{BULK_MAX_BYTES, FORMATION_MAX_BYTES, RPC_MAX_BYTES};
 use crate::connection::{Connection, Sink};
 use crate::frame::{
-    first_raft_bytes, FrameError, Kind, Notice, Request, Response, Status, Verified,
+    first_raft_bytes, FrameError, Kind, OneWayMessage, Request, Response, Status, Verified,
 };
 use crate::hello::{Hello, Purpose};
 use crate::ids::Identity;
@@ -325,10 +325,10 @@ impl Sink for InboundSink<'_> {
         let from = self.from.node;
         match kind {
             Kind::Notice => {
-                let notice = Notice::decode(body)?;
+                let one_way = OneWayMessage::decode(body)?;
                 self.net
                     .shard_queues
-                    .to_all(|| ShardMessage::Notified { from, notice: notice.clone() });
+                    .to_all(|| ShardMessage::OneWayReceived { from, one_way: one_way.clone() });
                 Ok(())
             }
             Kind::Request => self.request(Request::decode(body)?),

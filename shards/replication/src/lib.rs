@@ -18,7 +18,7 @@
 //! | purpose   | connections | what for |
 //! |---|---|---|
 //! | formation | one per request | before the cluster exists |
-//! | heartbeat | one, always | heartbeats, votes, notices; shows whether the peer is up |
+//! | heartbeat | one, always | heartbeats, votes, one-way messages; shows whether the peer is up |
 //! | raft      | one per pair of shards with common groups, but see `relays.rs` | appends, and their responses in the other direction |
 //! | rpc, bulk | the same | requests; those that transfer much data have a separate connection |
 //!
@@ -57,7 +57,7 @@ mod stats;
 mod wire;
 
 pub use ask::{AskError, Reply};
-pub use config::{Config, Limits, BULK_KINDS, BULK_MAX_BYTES, NOTICE_MAX_BYTES, RPC_MAX_BYTES};
+pub use config::{Config, Limits, BULK_KINDS, BULK_MAX_BYTES, ONE_WAY_MAX_BYTES, RPC_MAX_BYTES};
 pub use conflicts::{Conflict, ConflictKind};
 pub use dial::ConnectError;
 pub use foreign::Foreign;

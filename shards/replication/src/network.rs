@@ -14,9 +14,9 @@ use bytes::Bytes;
 use rt::{Instant, ListenOptions, Notify, Port, Semaphore, Shard, ShardId, Task};
 use wal::{GroupId, NodeId, ReplicaId};
 
-use crate::config::{Config, NOTICE_MAX_BYTES};
+use crate::config::{Config, ONE_WAY_MAX_BYTES};
 use crate::conflicts::Conflicts;
-use crate::frame::{Kind, Notice};
+use crate::frame::{Kind, OneWayMessage};
 use crate::handlers::{Formation, Handlers, PeerChange, RaftGroups};
 use crate::handshakes::Handshakes;
 use crate::hello::{is_name, VERSION_MAX, VERSION_MIN};
@@ -175,14 +175,14 @@ impl Network {
         self.inner.peers.borrow().keys().copied().collect()
     }
 
-    /// Sends a notice to every shard of a peer. Notices use the heartbeat connection, stay in
+    /// Sends a one-way message to every shard of a peer. They use the heartbeat connection, stay in
     /// order, and may be lost.
     ///
     /// # Panics
-    /// If the body is longer than [`NOTICE_MAX_BYTES`].
-    pub fn notify(&self, node: NodeId, kind: u16, body: Bytes) {
-        assert!(body.len() <= NOTICE_MAX_BYTES, "a notice of {} bytes", body.len());
-        self.inner.send_notice(node, Notice { kind, body });
+    /// If the body is longer than [`ONE_WAY_MAX_BYTES`].
+    pub fn send_one_way(&self, node: NodeId, kind: u16, body: Bytes) {
+        assert!(body.len() <= ONE_WAY_MAX_BYTES, "a notice of {} bytes", body.len());
+        self.inner.send_one_way(node, OneWayMessage { kind, body });
     }
 
     /// When something last arrived from a peer, on any shard of this node.
@@ -278,7 +278,9 @@ impl Inner {
                 self.receive_connection(Wire::unpark(&self.shard, parked), hello);
             }
             ShardMessage::Beats { node, messages } => self.post(node, Kind::Raft, vec![messages]),
-            ShardMessage::Notify { node, notice } => self.post(node, Kind::Notice, notice.encode()),
+            ShardMessage::SendOneWay { node, one_way } => {
+                self.post(node, Kind::Notice, one_way.encode())
+            }
             ShardMessage::Raft { from, messages } => {
                 for mut message in messages {
                     // Malformed messages are counted. The connection cannot be closed here: it
@@ -286,9 +288,9 @@ impl Inner {
                     let _ = self.step(from, &mut message, None);
                 }
             }
-            ShardMessage::Notified { from, notice } => {
+            ShardMessage::OneWayReceived { from, one_way } => {
                 if let Some(member) = self.member() {
-                    member.handlers.notice(from, notice.kind, &notice.body);
+                    member.handlers.handle_one_way(from, one_way.kind, &one_way.body);
                 }
             }
             ShardMessage::Peers(list) => self.apply_peers(&list),

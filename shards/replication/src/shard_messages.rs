@@ -16,7 +16,7 @@ use bytes::Bytes;
 use rt::{Notify, Port, Shard, ShardChannels, ShardId};
 use wal::{GroupId, NodeId};
 
-use crate::frame::Notice;
+use crate::frame::OneWayMessage;
 use crate::handlers::PeerEvent;
 use crate::hello::Hello;
 use crate::network::Inner;
@@ -46,20 +46,20 @@ pub(crate) enum ShardMessage {
         node: NodeId,
         messages: Bytes,
     },
-    /// A notice, for the same shard.
-    Notify {
+    /// A one-way message, for the same shard.
+    SendOneWay {
         node: NodeId,
-        notice: Notice,
+        one_way: OneWayMessage,
     },
     /// Raft messages from a peer, for the shard that has their groups.
     Raft {
         from: NodeId,
         messages: Vec<Bytes>,
     },
-    /// A notice from a peer, for every shard.
-    Notified {
+    /// A one-way message from a peer, for every shard.
+    OneWayReceived {
         from: NodeId,
-        notice: Notice,
+        one_way: OneWayMessage,
     },
     /// The list of peers has changed.
     Peers(Arc<Vec<Peer>>),
@@ -77,7 +77,7 @@ impl ShardMessage {
     pub(crate) fn cost(&self) -> usize {
         match self {
             ShardMessage::Raft { messages, .. } => messages.len(),
-            ShardMessage::Notified { notice, .. } => 1 + notice.body.len() / 32,
+            ShardMessage::OneWayReceived { one_way, .. } => 1 + one_way.body.len() / 32,
             _ => 1,
         }
     }
@@ -88,9 +88,9 @@ impl ShardMessage {
             self,
             ShardMessage::Beats { .. }
                 | ShardMessage::Response { .. }
-                | ShardMessage::Notify { .. }
+                | ShardMessage::SendOneWay { .. }
                 | ShardMessage::Raft { .. }
-                | ShardMessage::Notified { .. }
+                | ShardMessage::OneWayReceived { .. }
         )
     }
 }

@@ -26,15 +26,15 @@ const OFFLINE: OneWay<Vec<GroupId>> = OneWay::new(OneWayId::OfflineReplicas);
 
 /// How often a node looks whether its disks or the leader of `__meta` have changed.
 const TELL_INTERVAL: Duration = Duration::from_millis(100);
-/// Notices can be lost, so all of it is told anew: first after this time, and more and more rarely while
+/// One-way messages can be lost, so all of it is told anew: first after this time, and more and more rarely while
 /// nothing changes.
 const DIGEST_INTERVAL: Duration = Duration::from_secs(5);
 const DIGEST_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The more groups a node leads, the fewer digests repeat them.
 const REPEAT_PAUSE_PER_GROUP: Duration = Duration::from_millis(2);
-/// Offline replicas in a notice. A node with more of them has to be replaced anyway.
+/// Offline replicas in a one-way message. A node with more of them has to be replaced anyway.
 const OFFLINE_MAX: usize = 8_000;
-const _: () = assert!(8 * OFFLINE_MAX + 4 < replication::NOTICE_MAX_BYTES);
+const _: () = assert!(8 * OFFLINE_MAX + 4 < replication::ONE_WAY_MAX_BYTES);
 
 struct NodeHealth {
     /// Its disk is full, so it refuses records.
@@ -162,7 +162,7 @@ impl Handlers for NodeRequests {
         self.respond(self.broker.features().handler(kind), body)
     }
 
-    fn notice(&self, node: NodeId, kind: u16, body: &Bytes) {
+    fn handle_one_way(&self, node: NodeId, kind: u16, body: &Bytes) {
         if let Err(error) = self.receive(node, kind, body) {
             tracing::warn!("node {node} sent a malformed notice: {error}");
         }

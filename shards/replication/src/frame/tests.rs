@@ -33,10 +33,10 @@ fn the_layout_is_pinned() {
     assert_eq!(bytes, [2, 1, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, b'x']);
     assert_eq!(Response::decode(bytes.into()), Ok(response));
 
-    let notice = Notice { kind: 0x0102, body: "x".into() };
-    let bytes = notice.clone().encode().concat();
+    let one_way = OneWayMessage { kind: 0x0102, body: "x".into() };
+    let bytes = one_way.clone().encode().concat();
     assert_eq!(bytes, [2, 1, 0, 0, b'x']);
-    assert_eq!(Notice::decode(bytes.into()), Ok(notice));
+    assert_eq!(OneWayMessage::decode(bytes.into()), Ok(one_way));
 }
 
 /// Long slices are passed on as they are, short ones are put together, and the order is kept.

@@ -142,7 +142,7 @@ fn a_node_that_has_moved_is_reached_before_dns_knows() {
                 }
                 let network = join(&shard, node, &[1, 2], &record);
                 loop {
-                    network.notify(NodeId(2), 1, Bytes::new());
+                    network.send_one_way(NodeId(2), 1, Bytes::new());
                     shard.sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -151,15 +151,16 @@ fn a_node_that_has_moved_is_reached_before_dns_knows() {
     add("node1", 1, false);
     let former = add("node2", 2, false);
     add("elsewhere", 2, true);
-    let notices = || select(&record, |got| matches!(got.event, Event::Notice { .. }).then_some(()));
+    let messages =
+        || select(&record, |got| matches!(got.event, Event::OneWayMessage { .. }).then_some(()));
     sim.run_for(Duration::from_secs(3));
-    assert!(notices().len() > 20);
+    assert!(messages().len() > 20);
     sim.crash(former, CrashKind::PowerCut);
     sim.run_for(Duration::from_secs(10));
-    let before = notices().len();
+    let before = messages().len();
     moves.set(true);
     sim.run_for(Duration::from_secs(1));
-    assert!(notices().len() > before + 5, "node 1 still looks for it where it was");
+    assert!(messages().len() > before + 5, "node 1 still looks for it where it was");
 }
 
 /// Starts node 1 with one shard, runs a client against it, and returns the client's value.

@@ -138,19 +138,19 @@ fn peers_come_and_go_with_the_list() {
     assert_eq!(changes(&record, 2, 1).last(), Some(&PeerChange::Up));
 }
 
-/// Notices reach every shard of the peer, in order.
+/// One-way messages reach every shard of the peer, in order.
 #[test]
-fn notices_reach_every_shard() {
+fn one_way_messages_reach_every_shard() {
     let (sim, record) = cluster(2, SimOptions::default(), &[2, 3], |node, shard, net| async move {
         shard.sleep(Duration::from_secs(1)).await;
         if node == 1 && shard.id().0 == 0 {
-            (0..100_u16).for_each(|kind| net.notify(NodeId(2), kind, vec![7; 1000].into()));
+            (0..100_u16).for_each(|kind| net.send_one_way(NodeId(2), kind, vec![7; 1000].into()));
         }
     });
     sim.run_for(Duration::from_secs(2));
     for shard in 0..3 {
         let kinds = crate::support::select(&record, |got| match &got.event {
-            Event::Notice { from: 1, kind, body } if got.shard.0 == shard => {
+            Event::OneWayMessage { from: 1, kind, body } if got.shard.0 == shard => {
                 assert_eq!(body[..], [7; 1000]);
                 Some(*kind)
             }

@@ -53,7 +53,7 @@ pub enum Event {
         node: i32,
         change: PeerChange,
     },
-    Notice {
+    OneWayMessage {
         from: i32,
         kind: u16,
         body: Bytes,
@@ -179,8 +179,8 @@ impl Handlers for ShardRecorder {
         }
     }
 
-    fn notice(&self, from: NodeId, kind: u16, body: &Bytes) {
-        self.record(Event::Notice { from: from.0, kind, body: body.clone() });
+    fn handle_one_way(&self, from: NodeId, kind: u16, body: &Bytes) {
+        self.record(Event::OneWayMessage { from: from.0, kind, body: body.clone() });
     }
 
     fn peer_changed(&self, event: PeerEvent) {

@@ -1,6 +1,6 @@
 //! How much headroom each node has for more replicas, as far as one shard knows.
 //!
-//! `space.rs` measures this node, and the health notices bring the others' results. A node that has
+//! `space.rs` measures this node, and the health messages bring the others' results. A node that has
 //! reported none has headroom until its disk is full. Margins are fractions of a node's replicas, not of its disk:
 //! replicas grow with their size, and a large disk may be shared with other programs.
 
@@ -16,7 +16,7 @@ use crate::shard::Broker;
 
 /// The controller has found no space for the replicas that must leave this node.
 pub(crate) const UNPLACED: OneWay<NodeId> = OneWay::new(OneWayId::UnplacedReplicas);
-/// The controller repeats that notice more often, for as long as it is true.
+/// The controller repeats that message more often, for as long as it is true.
 const UNPLACED_FOR: Duration = Duration::from_secs(15);
 /// A node gets no replicas for this long after a reassignment to it was cancelled. The time doubles with each
 /// cancellation, because a quota can leave less headroom than the file system reports.

@@ -109,7 +109,7 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
         );
         problems.push(Problem::new(Kind::ReplicasWithoutNode, Some(*node), text));
     }
-    // The notices tell this even if that node does not respond to the RPC.
+    // The one-way messages tell this even if that node does not respond to the RPC.
     let is_full = |node: &NodeId| {
         *node != own && broker.cluster().view_of(*node).may_store() == Err(Reason::FullDisk)
     };

@@ -1,6 +1,6 @@
 //! Tells the other nodes which partitions this one leads, and their in-sync replicas. On shard 0.
 //!
-//! Changes are sent at once. Notices can be lost, so all leaderships are repeated from time to time.
+//! Changes are sent at once. One-way messages can be lost, so all leaderships are repeated from time to time.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -16,10 +16,10 @@ use crate::shard::rpc::{OneWay, OneWayId};
 
 /// Groups that the sender leads.
 pub(crate) const LEADERS: OneWay<Vec<Led>> = OneWay::new(OneWayId::Leaders);
-/// Groups in one notice: with all the replicas that there can be, it is not too long.
+/// Groups in one message: with all the replicas that there can be, it is not too long.
 const LEADERS_MAX: usize = 900;
-const _: () = assert!(LEADERS_MAX * (20 + 4 * raft::REPLICAS_MAX) < replication::NOTICE_MAX_BYTES);
-/// Between two full notices, which share their connection with heartbeats.
+const _: () = assert!(LEADERS_MAX * (20 + 4 * raft::REPLICAS_MAX) < replication::ONE_WAY_MAX_BYTES);
+/// Between two full messages, which share their connection with heartbeats.
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Default)]

@@ -24,7 +24,7 @@ pub(crate) const DRAINING: OneWay<()> = OneWay::new(OneWayId::Draining);
 
 /// The last Metadata responses that list this node have a second to arrive.
 const DRAIN_TIME: Duration = STOPPED_LISTED_FOR.saturating_add(Duration::from_secs(1));
-/// Between two notices, and two looks at the other nodes.
+/// Between two announcements, and two looks at the other nodes.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Transfers the leaderships, and returns when the connections of clients may be closed. It does not wait if clients have

@@ -21,7 +21,7 @@ use crate::shard::META_SHARD;
 
 /// After this time the other nodes know too that a process has ended, and vote for another leader. Distant ones
 /// learn it later, and are asked again.
-const NOTICE_TIME: Duration = Duration::from_millis(25);
+const DETECTION_TIME: Duration = Duration::from_millis(25);
 /// The groups of a small shard, and of one step of the sweep.
 const GROUPS_AT_ONCE: usize = 256;
 /// The sweep slows down while this many idle groups are awake. It never stops, since groups
@@ -75,7 +75,7 @@ pub(crate) fn node_changed(
     let own_shard = shard.clone();
     let groups = groups.clone();
     let campaigning = async move {
-        own_shard.sleep(NOTICE_TIME).await;
+        own_shard.sleep(DETECTION_TIME).await;
         first.into_iter().for_each(|group| groups.campaign(group));
     };
     shard.spawn(campaigning).detach();

@@ -17,7 +17,7 @@ use super::view::DOWN_AFTER;
 pub(crate) const SILENT_LISTED_FOR: Duration = Duration::from_secs(9);
 /// For a node that drains or whose process has ended. Requests to it fail at once.
 pub(crate) const STOPPED_LISTED_FOR: Duration = Duration::from_secs(1);
-/// A node that drains repeats its notice, so one that expires cannot outlast a restart.
+/// A node that drains repeats its announcement, so one that expires cannot outlast a restart.
 const DRAINING_EXPIRES_AFTER: Duration = Duration::from_secs(2);
 /// A node that returns right after it has drained is listed unless it refuses a connection by then.
 /// That covers three attempts, because the first ones can reach a listener that is closing.
@@ -46,7 +46,9 @@ impl Departures {
             }
             // The last messages of a stopping node can follow the end of one of its connections, so
             // that it seems to return. That must not list it for another second.
-            PeerChange::Refused if self.last_notice(node, now).is_some() => self.unlist(node, now),
+            PeerChange::Refused if self.last_announcement(node, now).is_some() => {
+                self.unlist(node, now)
+            }
             PeerChange::Refused => self.unlist(node, now + STOPPED_LISTED_FOR),
             PeerChange::Closed | PeerChange::Silent => self.unlist(node, now + SILENT_LISTED_FOR),
         }
@@ -66,24 +68,24 @@ impl Departures {
     }
 
     pub(crate) fn is_draining(&self, node: NodeId, now: Instant) -> bool {
-        self.last_notice(node, now).is_some_and(|at| !self.has_returned_after(node, at))
+        self.last_announcement(node, now).is_some_and(|at| !self.has_returned_after(node, at))
             || self.may_be_closing(node, now)
     }
 
     /// Whether a node has announced its shutdown, and has not been seen since. That expires, because it
     /// may have restarted where this node does not reach it.
     pub(crate) fn has_shut_down(&self, node: NodeId, now: Instant) -> bool {
-        let notice = self.draining.borrow().get(&node).copied();
-        notice.is_some_and(|at| now < at + DOWN_AFTER && !self.has_returned_after(node, at))
+        let announced = self.draining.borrow().get(&node).copied();
+        announced.is_some_and(|at| now < at + DOWN_AFTER && !self.has_returned_after(node, at))
     }
 
     fn may_be_closing(&self, node: NodeId, now: Instant) -> bool {
-        self.last_notice(node, now).is_some()
+        self.last_announcement(node, now).is_some()
             && self.up_since.borrow().get(&node).is_some_and(|up| now < *up + RETURN_DOUBTED_FOR)
     }
 
     /// When a node has last said that it drains, unless that has expired.
-    fn last_notice(&self, node: NodeId, now: Instant) -> Option<Instant> {
+    fn last_announcement(&self, node: NodeId, now: Instant) -> Option<Instant> {
         self.draining.borrow().get(&node).copied().filter(|at| now < *at + DRAINING_EXPIRES_AFTER)
     }
 

@@ -18,8 +18,8 @@ use crate::shard::Broker;
 
 pub(crate) const STALE_NAME: OneWay<NodeId> = OneWay::new(OneWayId::StaleName);
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A notice counts for this long, so one may be lost or late.
-const NOTICE_VALID_FOR: Duration = Duration::from_secs(3);
+/// A one-way message counts for this long, so one may be lost or late.
+const MESSAGE_VALID_FOR: Duration = Duration::from_secs(3);
 
 /// Until when the name of each node counts as stale.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl StaleNames {
 
 pub(crate) fn note(broker: &Broker, node: NodeId) {
     if broker.image().broker(node).is_some() {
-        let until = broker.shard().now() + NOTICE_VALID_FOR;
+        let until = broker.shard().now() + MESSAGE_VALID_FOR;
         broker.nodes().inner.stale_names.0.borrow_mut().insert(node, until);
     }
 }

@@ -22,11 +22,11 @@ impl<T: Wire> OneWay<T> {
     }
 
     /// # Panics
-    /// If the content takes more than [`replication::NOTICE_MAX_BYTES`].
+    /// If the content takes more than [`replication::ONE_WAY_MAX_BYTES`].
     pub(crate) fn broadcast(&self, network: &Network, content: &T) {
         let body = content.to_bytes();
         for node in network.peers() {
-            network.notify(node, self.id as u16, body.clone());
+            network.send_one_way(node, self.id as u16, body.clone());
         }
     }
 
