@@ -69,7 +69,8 @@ impl Upload<'_> {
         manifest.segments.extend(entries);
         self.save(job, manifest).await?;
         let state = &mut job.state;
-        (state.segments_end, state.packed_bytes) = (segments_end, state.packed_bytes.saturating_sub(bytes));
+        (state.segments_end, state.packed_bytes) =
+            (segments_end, state.packed_bytes.saturating_sub(bytes));
         if segments_end >= state.end {
             (state.end, state.epoch, state.packed_bytes) = (segments_end, epoch, 0);
         }
@@ -83,8 +84,8 @@ impl Upload<'_> {
         }
         // Partitions that were created together do not upload their remote segments together.
         let share = 0.5 + (job.group.0.wrapping_mul(618) % 1000) as f64 / 1000.0;
-        let is_old =
-            self.age(job.state.packed_since) >= self.bucket.options.sizes.segment_upload_after.mul_f64(share);
+        let is_old = self.age(job.state.packed_since)
+            >= self.bucket.options.sizes.segment_upload_after.mul_f64(share);
         let is_awaited = self.bucket.awaiting_segment_upload.borrow_mut().remove(&job.group)
             || job.log.compacted().clean.0 > job.state.segments_end;
         if (is_old || is_awaited) && job.state.segments_end < job.note.stable {
@@ -219,7 +220,8 @@ impl Upload<'_> {
                 )))
             }
             Err(error) if error.is_loss() => {
-                tracing::error!(target: LOG_TARGET, 
+                tracing::error!(
+target: LOG_TARGET,
                     "{}: {error}; what the disks have of the partition is uploaded again",
                     job.name()
                 );
@@ -326,7 +328,9 @@ impl Bucket {
         self.rewritten_at.borrow_mut().remove(&group);
         // No upload follows a cluster snapshot whose driver has gone.
         let is_stale = |began: Instant| began + self.timeout() < broker.shard().now();
-        self.snapshot.borrow_mut().take_if(|snapshot| !snapshot.is_uploading && is_stale(snapshot.began));
+        self.snapshot
+            .borrow_mut()
+            .take_if(|snapshot| !snapshot.is_uploading && is_stale(snapshot.began));
         let noted = self
             .snapshot
             .borrow()
