@@ -1,7 +1,7 @@
 //! Runs timers, yields, direct files, sockets, channels and blocking work at the same time, on more
 //! shards than cores. Prints the longest pause of any task, which shows tasks that are stuck.
 //!
-//! `cargo run --release -p chronik-rt --example soak -- SECONDS SHARDS FOLDER`
+//! `cargo run --release -p chronik-rt --example soak -- SECONDS SHARDS DIRECTORY`
 
 use std::cell::Cell;
 use std::path::PathBuf;

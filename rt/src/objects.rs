@@ -48,7 +48,7 @@ impl ObjectProgress {
     }
 }
 
-/// The objects under one prefix of a bucket. Keys have the form `FOLDER/NAME`.
+/// The objects under one prefix of a bucket. Keys have the form `DIRECTORY/NAME`.
 pub trait Objects: Debug + Send + Sync {
     /// The bucket and the prefix, for messages.
     fn url(&self) -> String;

@@ -9,7 +9,7 @@ use clap::{Arg, ArgAction, ArgMatches};
 use super::progress;
 use crate::failure::Failure;
 
-/// The flag that responds every question of a command.
+/// The flag that answers every question of a command.
 pub(crate) fn flag(help: &'static str) -> Arg {
     Arg::new("yes").long("yes").short('y').action(ArgAction::SetTrue).help(help)
 }

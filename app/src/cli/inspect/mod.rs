@@ -231,7 +231,7 @@ fn unreadable(what: &str, error: impl std::fmt::Display) -> Failure {
         .hint("is this the data directory of a broker of this version, and readable by this user?")
 }
 
-async fn subfolder(dir: &Dir, name: &str) -> Result<Option<Dir>, Failure> {
+async fn subdirectory(dir: &Dir, name: &str) -> Result<Option<Dir>, Failure> {
     match dir.open_subdir(name).await {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -267,10 +267,10 @@ async fn read_metadata(
 
 /// The directory of one shard's log in the current generation.
 async fn log_directory(data: &Dir, layout: &Layout, shard: u16) -> Result<Option<Dir>, Failure> {
-    let Some(wal) = subfolder(data, "wal").await? else { return Ok(None) };
+    let Some(wal) = subdirectory(data, "wal").await? else { return Ok(None) };
     let generation = layout.generation.to_string();
-    let Some(generation) = subfolder(&wal, &generation).await? else { return Ok(None) };
-    subfolder(&generation, &shard.to_string()).await
+    let Some(generation) = subdirectory(&wal, &generation).await? else { return Ok(None) };
+    subdirectory(&generation, &shard.to_string()).await
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use wal::layout::Layout;
 use wal::repair::StoppedLog;
 use wal::ReplicaId;
 
-use super::{log_directory, subfolder, unreadable, Finding, Replica, View};
+use super::{log_directory, subdirectory, unreadable, Finding, Replica, View};
 use crate::cli::progress;
 use crate::failure::Failure;
 
@@ -30,7 +30,7 @@ pub(crate) async fn read(
     let checkpoints = Checkpoints::read(shard, all, layout).await?;
     let mut listed = Vec::new();
     for data in all.all() {
-        if let Some(topics) = subfolder(data, shards::storage::DIRECTORY).await? {
+        if let Some(topics) = subdirectory(data, shards::storage::DIRECTORY).await? {
             let places = list(&topics).await?;
             listed.push((data, topics, places));
         }
