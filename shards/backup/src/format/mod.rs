@@ -154,13 +154,13 @@ impl Reference {
 }
 
 /// Writes what `Fields::list` reads.
-pub fn write_list<T>(out: &mut Vec<u8>, items: &[T], write: impl Fn(&T, &mut Vec<u8>)) {
+pub(crate) fn write_list<T>(out: &mut Vec<u8>, items: &[T], write: impl Fn(&T, &mut Vec<u8>)) {
     out.put_u32_le(items.len() as u32);
     items.iter().for_each(|item| write(item, out));
 }
 
 /// Writes what `Fields::string` reads.
-pub fn write_text(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn write_text(out: &mut Vec<u8>, text: &str) {
     out.put_u32_le(text.len() as u32);
     out.put_slice(text.as_bytes());
 }
