@@ -143,9 +143,8 @@ async fn find(
     if let Some(finder) = finder {
         shard.spawn(finder.watch(shard.clone(), network.clone(), inbox)).detach();
     }
-    let forming =
-        Box::pin(formation_driver::form(shard, data, &network, knowledge, channel, reason));
-    match forming.await {
+    match Box::pin(formation_driver::form(shard, data, &network, knowledge, channel, reason)).await
+    {
         Err(FormationError::Taken(node))
             if may_change_id && formation_driver::stored(data).await?.is_none() =>
         {

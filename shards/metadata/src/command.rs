@@ -312,9 +312,7 @@ impl Command {
                 w.i32(node.0);
                 w.uuid(*node_uuid);
             }
-            Command::ReassignPartitions { partitions } => {
-                w.list(partitions, write_reassigned_partition)
-            }
+            Command::ReassignPartitions { partitions } => w.list(partitions, write_reassigned),
             Command::FinishReassignment { group, began } => {
                 w.u64(group.0);
                 w.u64(*began);
@@ -379,7 +377,7 @@ impl Command {
                 node: NodeId(r.i32()?),
                 node_uuid: Uuid::from_bytes(r.array()?),
             },
-            12 => Command::ReassignPartitions { partitions: r.list(read_reassigned_partition)? },
+            12 => Command::ReassignPartitions { partitions: r.list(read_reassigned)? },
             13 => Command::FinishReassignment { group: GroupId(r.u64()?), began: r.u64()? },
             14 => {
                 Command::Decommission { node: NodeId(r.i32()?), step: read_decommission_step(r)? }
@@ -523,12 +521,12 @@ pub(super) fn read_member(r: &mut Fields<'_>) -> Result<Member, FieldError> {
     })
 }
 
-fn write_reassigned_partition(w: &mut Writer, (group, nodes): &(GroupId, Assignment)) {
+fn write_reassigned(w: &mut Writer, (group, nodes): &(GroupId, Assignment)) {
     w.u64(group.0);
     write_assignment(w, nodes);
 }
 
-fn read_reassigned_partition(r: &mut Fields<'_>) -> Result<(GroupId, Assignment), FieldError> {
+fn read_reassigned(r: &mut Fields<'_>) -> Result<(GroupId, Assignment), FieldError> {
     Ok((GroupId(r.u64()?), read_assignment(r)?))
 }
 

@@ -35,8 +35,8 @@ pub(crate) async fn describe(call: Call) -> Result<Reply> {
         snapshot.overview.or_else(console.shard(), SHARED_FOR, overview(console, &snapshot));
     let mut overview = Value::clone(&*shared.await);
     let (broker, host) = (&console.broker, call.host.as_deref());
-    overview["nodes"] =
-        snapshot.image.brokers().map(|it| node(broker, &snapshot, it, host)).collect();
+    let nodes = snapshot.image.brokers().map(|it| node(broker, &snapshot, it, host));
+    overview["nodes"] = nodes.collect();
     Ok(Reply::json(&overview))
 }
 

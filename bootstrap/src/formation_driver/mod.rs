@@ -4,8 +4,9 @@
 //! order: what it must remember is durable before anybody hears a response. It runs for as long as the
 //! process, because a member responds to nodes that come late.
 
-use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+mod inbox;
+
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::rc::Rc;
@@ -16,20 +17,16 @@ use formation::{
     Address, Body, Cluster, Config, Decision, Effects, Formation, InitialMembers, Level, Message,
     Replaces, Stored, TICK,
 };
-use replication::{
-    AskError, ClusterId, ConnectError, Handshake, Identity, LocalFuture, Network, NodeUuid, Refusal,
-};
+use replication::{AskError, ClusterId, ConnectError, Network, NodeUuid, Refusal};
 use rt::local::{channel, oneshot};
 use rt::{Dir, Shard};
 use shards::config::PeerOptions;
-use shards::connections::operator_requests::OperatorRequest;
 use shards::connections::waiting::Reason;
 use shards::nodes::raft_address;
-use shards::operator_requests::Outcome;
 use shards::Broker;
 use wal::NodeId;
 
-use crate::census::{Census, Reading};
+use crate::census::Census;
 use crate::duplicates::Applicants;
 pub use crate::formation_error::FormationError;
 use crate::places::Places;
@@ -37,6 +34,8 @@ use crate::registration::{self, Admitted, Qualities, Shown, Taken, Wish};
 use crate::replaced_initial_members::ReplacedInitialMembers;
 use crate::signs::Signs;
 use crate::{findings, growth};
+use inbox::Asker;
+pub(crate) use inbox::{formation_handler, inbox, Inbox, Input, Inputs};
 
 /// Log filters of users name this target.
 const LOG_TARGET: &str = "chronik_bootstrap::formation";
@@ -60,40 +59,6 @@ const CALLER: &str = "a member that knows this node";
 /// For how long a node that has joined, and has no metadata yet, asks again where the members are.
 const REMINDER_LIMIT: Duration = Duration::from_secs(10);
 
-/// Takes the response to a request; none refuses it.
-type Asker = oneshot::Sender<Option<Bytes>>;
-
-/// What the driver works on.
-pub(crate) enum Input {
-    Response(Message),
-    /// Of another node.
-    Request(Message, Asker, Shown),
-    /// A member knows this node's id with another UUID.
-    Taken,
-    /// A member of a cluster calls this node.
-    Member(NodeId),
-    /// A listed node serves clients, and has no Raft port.
-    StandsAlone(NodeId),
-    /// A node is at this address; `None` for this one.
-    Heard(String, Option<(NodeId, NodeUuid)>),
-    /// A request to this address has failed.
-    Failed(String, AskError),
-    /// Gossip has responded at this address, and no Raft port.
-    Gossips(String),
-    /// DNS has responded, and the records say who forms the cluster.
-    Read(Reading),
-    /// A method has found nodes at these addresses, and at no others.
-    Found(&'static str, BTreeSet<String>),
-    /// A method finds nothing, for this reason.
-    Missed(&'static str, String),
-    /// The cluster has admitted this node. The sender is used when that is durable.
-    Joined(Asker),
-    /// Of an operator.
-    OperatorRequest(OperatorRequest, oneshot::Sender<Outcome>),
-    /// The metadata can be asked from now on.
-    Serving(Broker),
-}
-
 /// The cluster that this node belongs to.
 pub(crate) struct Formed {
     pub cluster: Cluster,
@@ -107,29 +72,6 @@ impl Formed {
     fn new(cluster: Cluster, mut request: Message, admitted: Option<Admitted>) -> Formed {
         request.from.cluster = Some(cluster.reference());
         Formed { cluster, request, admitted }
-    }
-}
-
-/// Takes the requests of other nodes.
-#[derive(Clone)]
-pub(crate) struct Inbox {
-    inputs: channel::Sender<Input>,
-    /// Whether this node belongs to a cluster.
-    is_member: Rc<Cell<bool>>,
-}
-
-impl replication::Formation for Inbox {
-    fn respond(
-        &self,
-        from: &Identity,
-        handshake: Handshake,
-        request: Bytes,
-    ) -> LocalFuture<Option<Bytes>> {
-        Box::pin(self.clone().put(from.node, request, handshake))
-    }
-
-    fn called_by_member(&self, from: &Identity) {
-        let _ = self.inputs.send_now(Input::Member(from.node));
     }
 }
 
@@ -189,65 +131,6 @@ fn address_of(message: &Message) -> String {
     raft_address(&message.from.address.host, message.from.address.raft_port)
 }
 
-impl Inbox {
-    async fn put(self, from: NodeId, request: Bytes, handshake: Handshake) -> Option<Bytes> {
-        let (retention, request) = crate::retention::unmarked(&request)?;
-        let (met, request) = crate::demands::unmarked(request);
-        let shown = Shown { met, handshake, retention };
-        // A certificate may be bound to the id in the greeting.
-        let message = Message::decode(request).ok();
-        let message = message.filter(|it| it.from.node == from)?;
-        let (sender, receiver) = rt::oneshot();
-        self.inputs.send_now(Input::Request(message, sender, shown)).ok()?;
-        receiver.await.ok()?
-    }
-
-    /// Remembers that the cluster has admitted this node; durable when this returns.
-    pub(crate) async fn joined(&self) {
-        let (sender, receiver) = rt::oneshot();
-        let _ = self.inputs.send_now(Input::Joined(sender));
-        let _ = receiver.await;
-    }
-
-    /// Nodes may be at these addresses, `HOST:PORT`, and at no others, as far as `method` has found. Messages name
-    /// it. Somebody must respond at each of them before nodes that are not listed form a cluster.
-    pub(crate) fn look_at(&self, method: &'static str, addresses: BTreeSet<String>) {
-        let _ = self.inputs.send_now(Input::Found(method, addresses));
-    }
-
-    pub(crate) fn note_member(&self) {
-        self.is_member.set(true);
-    }
-
-    /// Whether this node belongs to a cluster. Until then, nodes that were found must not be forgotten.
-    pub(crate) fn is_member(&self) -> bool {
-        self.is_member.get()
-    }
-
-    /// The method finds nothing, for this reason.
-    pub(crate) fn look_in_vain(&self, method: &'static str, reason: String) {
-        let _ = self.inputs.send_now(Input::Missed(method, reason));
-    }
-
-    pub(crate) fn send(&self, input: Input) {
-        let _ = self.inputs.send_now(input);
-    }
-
-    /// From now on this node can have others admitted.
-    pub(crate) fn serve(&self, broker: Broker) {
-        let _ = self.inputs.send_now(Input::Serving(broker));
-    }
-}
-
-/// On the other shards, where nobody asks.
-pub(crate) struct Nobody;
-
-impl replication::Formation for Nobody {
-    fn respond(&self, _: &Identity, _: Handshake, _: Bytes) -> LocalFuture<Option<Bytes>> {
-        Box::pin(std::future::ready(None))
-    }
-}
-
 /// What the node remembers of a formation.
 pub(crate) async fn stored(data: &Dir) -> Result<Option<Stored>, FormationError> {
     if !data.exists(FILE).await? {
@@ -255,15 +138,6 @@ pub(crate) async fn stored(data: &Dir) -> Result<Option<Stored>, FormationError>
     }
     let stored = Stored::decode(&data.read(FILE).await?);
     stored.map(Some).map_err(|error| FormationError::Corrupt(error.to_string()))
-}
-
-/// What waits for the driver.
-pub(crate) type Inputs = channel::Receiver<Input>;
-
-/// Requests that came before the driver runs wait in the second half.
-pub(crate) fn inbox() -> (Inbox, Inputs) {
-    let (sender, receiver) = channel::channel();
-    (Inbox { inputs: sender, is_member: Rc::default() }, receiver)
 }
 
 /// What a node knows when it begins to look for others.
@@ -550,13 +424,7 @@ impl Driver {
                 shown,
             ) => self.admit(message, machine, sender, shown),
             Input::Request(message, sender, _) => {
-                self.places.called(&message.from, self.shard.now());
-                if is_greeting(&message, self.node) {
-                    self.note_found();
-                    if self.decided.is_some() && machine.only_join() {
-                        self.places.found(CALLER, [address_of(&message)].into());
-                    }
-                }
+                self.note_sender(&message, machine);
                 *asker = Some(sender);
                 return machine.receive(message);
             }
@@ -603,6 +471,17 @@ impl Driver {
             }
         }
         Effects::default()
+    }
+
+    /// A member that greets this node is one that it can join.
+    fn note_sender(&mut self, request: &Message, machine: &mut Formation) {
+        self.places.called(&request.from, self.shard.now());
+        if is_greeting(request, self.node) {
+            self.note_found();
+            if self.decided.is_some() && machine.only_join() {
+                self.places.found(CALLER, [address_of(request)].into());
+            }
+        }
     }
 
     /// Tells the protocol what is known about the nodes, and what is not.
@@ -790,12 +669,4 @@ impl Driver {
 
 fn has_same_id(error: &AskError) -> bool {
     matches!(error, AskError::Connect(ConnectError::Refused { refusal: Refusal::SameId, .. }))
-}
-
-/// The network's part of the same node, on any shard.
-pub(crate) fn formation_handler(inbox: Option<&Inbox>) -> Rc<dyn replication::Formation> {
-    match inbox {
-        Some(inbox) => Rc::new(inbox.clone()),
-        None => Rc::new(Nobody),
-    }
 }
