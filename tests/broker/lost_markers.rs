@@ -221,7 +221,7 @@ fn a_repair_leaves_an_ongoing_transaction_alone() {
     let plain: BaseProducer = client(&broker.address()).create().unwrap();
     plain.send(BaseRecord::<str, str>::to(TOPIC).partition(0).payload("damaged")).unwrap();
     plain.flush(TIMEOUT).unwrap();
-    lose(&mut broker, "damaged", b"corrupt");
+    lose(&mut broker, "damaged", b"damaged");
     application.end(true).unwrap();
     application.transact(TOPIC, "last", true);
     assert_eq!(committed(&broker.address()), "first ongoing last");

@@ -412,7 +412,7 @@ fn bad_http_is_refused() {
     serve(limits, |server| async move {
         let garbage = http(&server, b"GET \0\xff\r\n\r\n", true).await;
         assert!(garbage.starts_with("HTTP/1.1 400"), "{garbage}");
-        let big = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 11\r\n\r\nhello simulation";
+        let big = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 11\r\n\r\nhello world";
         let big = http(&server, big, false).await;
         assert!(big.starts_with("HTTP/1.1 413"), "{big}");
         let started = server.now_ms();

@@ -106,9 +106,9 @@ mod tests {
     #[test]
     fn reads_what_was_written_across_pages() {
         let mut pages = Pages::new();
-        pages.write(4090, b"hello simulation");
+        pages.write(4090, b"hello world");
         assert_eq!(pages.len(), 4101);
-        assert_eq!(pages.read(4090, 100), b"hello simulation");
+        assert_eq!(pages.read(4090, 100), b"hello world");
         assert_eq!(pages.read(0, 2), [0, 0]);
         assert_eq!(pages.read(5000, 2), b"");
         assert_eq!(pages.allocated(), 2);

@@ -185,7 +185,7 @@ fn a_time_finds_its_restore_point_after_the_clock_was_wrong() {
     for restore_point in all.iter().filter(is_right).filter(|it| it.number > 10) {
         let path = format!("/backup/points?limit=1&at_ms={}", restore_point.time_ms);
         let found = site.ask(move |client| async move { client.request(1, "GET", &path).await });
-        let listed = found.split_once(r#""restore_points":"#).unwrap().1;
+        let listed = found.split_once(r#""points":"#).unwrap().1;
         assert!(
             listed.contains(&format!(r#""number":{},"#, restore_point.number)),
             "{restore_point:?}: {listed}"
