@@ -468,7 +468,7 @@ impl Formation {
         Some(here)
     }
 
-    /// A member has responded that the cluster exists.
+    /// A member has reported that the cluster exists.
     fn learn(
         &mut self,
         from: &Sender,

@@ -38,7 +38,7 @@ impl<'a> RecordStream<'a> {
         Ok(RecordStream { header, from, record_max_bytes, buffer: Vec::new(), chunk_bytes: 0 })
     }
 
-    /// Decompresses a further chunk. Returns the records that it completes, which may be none, or
+    /// Decompresses another chunk. Returns the records that it completes, which may be none, or
     /// `None` after the last one.
     pub fn next_chunk(&mut self) -> Result<Option<Records<'_>>, RecordError> {
         self.buffer.drain(..std::mem::take(&mut self.chunk_bytes));

@@ -146,7 +146,7 @@ fn when_ready<T>(mut ask: impl FnMut() -> Result<T, PerfError>) -> Result<T, Per
     }
 }
 
-/// Whether a broker responds so that will lead, or give producer ids, in a moment.
+/// Whether this is the response of a broker that will lead, or give producer ids, in a moment.
 fn is_on_its_way(code: ErrorCode) -> bool {
     use ErrorCode::*;
     let leads_soon = matches!(code, LeaderNotAvailable | NotLeaderOrFollower);

@@ -153,7 +153,7 @@ impl Network {
         self.inner.expected.set(Some(cluster));
     }
 
-    /// From now on a node with a peer's id and another data directory may ask requests: it may replace that peer.
+    /// From now on a node with a peer's id and another data directory may send requests: it may replace that peer.
     pub fn hear_successors(&self) {
         self.inner.hears_successors.set(true);
     }

@@ -168,7 +168,7 @@ impl Pair {
     }
 
     /// As [`Pair::ask`], for a change that one broker shows later than it acknowledged it: asks
-    /// again until both respond the same.
+    /// again until both give the same response.
     pub(crate) fn settle<R: Ask>(
         &mut self,
         what: &str,

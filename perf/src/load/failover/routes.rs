@@ -1,4 +1,4 @@
-//! Where the leaders are, as the brokers that still respond tell it. All producers share it, so that a
+//! Where the leaders are, according to the brokers that still respond. All producers share it, so that a
 //! cluster in trouble is not asked by each of them.
 
 use std::sync::Mutex;

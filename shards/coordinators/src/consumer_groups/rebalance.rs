@@ -3,7 +3,7 @@
 //! KIP-814). Part of the coordinator; pure.
 //!
 //! Departures from Kafka: a join that the same member repeats on another connection gets a response
-//! with REBALANCE_IN_PROGRESS (Kafka never responds to it); a static member that stayed silent through
+//! with REBALANCE_IN_PROGRESS (Kafka sends none); a static member that stayed silent through
 //! a rebalance is kept until its session ends, and not dropped for missing the sync; the size of
 //! the protocols that a group keeps of its members is limited, and a member that exceeds it is
 //! refused with GROUP_MAX_SIZE_REACHED (Kafka accepts it, and fails when it stores the group).

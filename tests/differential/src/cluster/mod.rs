@@ -41,7 +41,7 @@ pub(crate) fn compare(ports: Both<u16>) -> Nodes {
     nodes
 }
 
-/// Asks each node until both sides respond the same.
+/// Asks each node until both sides give the same response.
 fn ask_each<R: Ask + Clone>(nodes: &mut Nodes, what: &str, version: i16, request: R) {
     for pair in nodes {
         pair.settle(what, version, |_| request.clone());

@@ -1,4 +1,4 @@
-//! kafka-semantics.md sections 2 and 11: the other requests that tools ask, and what gets a response without
+//! kafka-semantics.md sections 2 and 11: the other requests that tools send, and what gets a response without
 //! the feature behind them.
 
 use bytes::Bytes;

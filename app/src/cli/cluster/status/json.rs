@@ -1,6 +1,6 @@
 //! The status of a cluster as JSON: the fields of `GET /cluster/status`, and what the text shows besides.
 //!
-//! What only HTTP tells is null if no broker responds to it.
+//! What only HTTP tells is null if no broker serves HTTP.
 
 use serde_json::{json, Value};
 

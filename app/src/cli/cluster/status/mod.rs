@@ -1,6 +1,6 @@
 //! `chronik-server cluster status`: the nodes of a cluster, and the partitions that lack replicas.
 //!
-//! Kafka's protocol tells who is up and who leads what, and HTTP tells the rest if a broker responds to it. Any node
+//! Kafka's protocol tells who is up and who leads what, and HTTP tells the rest if a broker serves it. Any node
 //! responds, so the command also works while others are down.
 
 mod json;
