@@ -379,9 +379,13 @@ const WITHOUT_BROKER: &[&str] = &[
     // The data path.
     "api/diagnosis/samples.rs",
     "api/records/current_leaders.rs",
+    "api/records/fetch/reading.rs",
+    "api/records/fetch/response.rs",
     "api/records/fetch/slots.rs",
     "api/records/produce/append.rs",
     "api/records/produce/batch_wait.rs",
+    "api/records/produce/check.rs",
+    "api/records/produce/in_flight.rs",
     // Background tasks and metrics.
     "cluster/replica_recovery/failed_reads.rs",
     "metrics/activity.rs",

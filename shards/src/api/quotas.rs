@@ -25,12 +25,14 @@ use metadata::{Image, TopicId};
 use net::{
     ApiKey, ConnectionContext, ErrorCode, LocalFuture, Request, RequestKind, Response, ResponseKind,
 };
-use rt::Instant;
+use rt::{Instant, Shard};
 use uuid::Uuid;
 
 use super::table;
 use super::topics::{create_partitions, create_topics};
+use crate::config::Options;
 use crate::metrics::activity::{self, Rejected, Throttled};
+use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::Broker;
 
 /// Further clients share one bucket, and so do names that differ only after this length.
@@ -43,9 +45,17 @@ const REQUEST_OVERHEAD: Duration = Duration::from_micros(20);
 /// As in Kafka, so that heartbeats still arrive.
 const REQUEST_THROTTLE_MAX_MS: i32 = 1000;
 
+/// The parts of a shard that find and charge quotas. It only borrows them.
+#[derive(Clone, Copy)]
+pub(crate) struct Quotas<'a> {
+    shard: &'a Shard,
+    options: &'a Options,
+    metadata: &'a MetadataCache,
+    network: &'a net::Network,
+}
+
 /// The quota that applies to a client.
 pub(crate) struct Quota {
-    broker: Broker,
     /// Who shares the bucket.
     key: (QuotaEntity, Rate),
     /// As it is configured.
@@ -71,11 +81,20 @@ impl Bucket {
     }
 }
 
-impl Quota {
+impl<'a> Quotas<'a> {
+    pub(crate) fn of(broker: &'a Broker) -> Quotas<'a> {
+        Quotas {
+            shard: broker.shard(),
+            options: broker.options(),
+            metadata: broker.metadata(),
+            network: broker.network(),
+        }
+    }
+
     /// The most specific quota of the client of a request. The user counts more than the client id.
-    pub(crate) fn of(broker: &Broker, request: &Request, rate: Rate) -> Option<Quota> {
-        let image = broker.metadata().image_with_quotas()?;
-        if awaits_login(broker, &request.context) {
+    pub(crate) fn find(&self, request: &Request, rate: Rate) -> Option<Quota> {
+        let image = self.metadata.image_with_quotas()?;
+        if awaits_login(self.options, &request.context) {
             // An unauthenticated client may claim any client id, and is not the anonymous user of other listeners.
             return None;
         }
@@ -98,12 +117,66 @@ impl Quota {
                     (sharing(&wanted.0.user, user), sharing(&wanted.0.client_id, client));
                 let key = (QuotaEntity { user, client_id, ip: Absent }, rate);
                 let (entity, per_second) = (wanted.0, limit.per_second());
-                return Some(Quota { broker: broker.clone(), key, entity, per_second });
+                return Some(Quota { key, entity, per_second });
             }
         }
         None
     }
 
+    /// Charges the bytes of a Produce or a Fetch, and returns `throttle_time_ms`.
+    pub(crate) fn charge_bytes(&self, request: &Request, rate: Rate, bytes: usize) -> i32 {
+        let charge = |rate, amount| {
+            self.find(request, rate)
+                .map_or(0, |quota| self.charge(&quota, &request.context, amount))
+        };
+        charge(rate, bytes).max(charge(Rate::RequestTime, 0))
+    }
+
+    /// Charges an amount, mutes the connection if it is too much, and returns `throttle_time_ms`.
+    pub(crate) fn charge(&self, quota: &Quota, context: &ConnectionContext, amount: usize) -> i32 {
+        let max_ms =
+            if quota.key.1 == Rate::RequestTime { REQUEST_THROTTLE_MAX_MS } else { i32::MAX };
+        let throttle_ms = self.add(quota, amount as f64).min(max_ms);
+        if throttle_ms > 0 {
+            mute(self.shard, context, Duration::from_millis(throttle_ms as u64));
+            let (entity, limit) = (quota.entity.clone(), quota.per_second);
+            activity::note(self.shard, context, |row, last_ms| {
+                let throttled = Throttled { entity, limit, last_ms, delay_ms: throttle_ms };
+                row.throttles.insert(quota.key.1, throttled);
+            });
+        }
+        throttle_ms
+    }
+
+    /// Returns the milliseconds that repay the debt.
+    fn add(&self, quota: &Quota, amount: f64) -> i32 {
+        self.update(quota, |_| amount)
+    }
+
+    /// As `add`, but `amount` is given the milliseconds needed to repay the present debt. Both
+    /// steps happen under one lock.
+    fn update(&self, quota: &Quota, amount: impl FnOnce(i32) -> f64) -> i32 {
+        let (shard, per_second) = (self.shard, quota.per_second);
+        let shared = shard.common(Arc::<Mutex<Buckets>>::default);
+        let mut buckets = shared.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let now = shard.now();
+        if buckets.sweep_at.is_none_or(|at| at <= now) {
+            buckets.all.retain(|_, bucket| bucket.used_at(now) > 0.0);
+            buckets.sweep_at = Some(now + SWEEP_EVERY);
+        }
+        let has_space = buckets.all.len() < BUCKETS_MAX || buckets.all.contains_key(&quota.key);
+        let key = if has_space { quota.key.clone() } else { (QuotaEntity::default(), quota.key.1) };
+        let bucket = buckets.all.entry(key).or_insert(Bucket { used: 0.0, at: now, per_second });
+        let debt_ms = |used: f64| ((used - quota.burst()) / per_second * 1e3).max(0.0) as i32;
+        let used = bucket.used_at(now);
+        *bucket = Bucket { used: used + amount(debt_ms(used)), at: now.max(bucket.at), per_second };
+        let throttle_ms = debt_ms(bucket.used);
+        self.network.stats.throttles.update(|count| count + u64::from(throttle_ms > 0));
+        throttle_ms
+    }
+}
+
+impl Quota {
     /// What a client that was idle may use at once. The times are those of Kafka's windows.
     pub(crate) fn burst(&self) -> f64 {
         let seconds = match self.key.1 {
@@ -113,54 +186,11 @@ impl Quota {
         };
         self.per_second * seconds
     }
-
-    /// Charges an amount, mutes the connection if it is too much, and returns `throttle_time_ms`.
-    pub(crate) fn charge(&self, context: &ConnectionContext, amount: usize) -> i32 {
-        let max_ms =
-            if self.key.1 == Rate::RequestTime { REQUEST_THROTTLE_MAX_MS } else { i32::MAX };
-        let throttle_ms = self.add(amount as f64).min(max_ms);
-        if throttle_ms > 0 {
-            mute(&self.broker, context, Duration::from_millis(throttle_ms as u64));
-            let (entity, limit) = (self.entity.clone(), self.per_second);
-            activity::note(self.broker.shard(), context, |row, last_ms| {
-                let throttled = Throttled { entity, limit, last_ms, delay_ms: throttle_ms };
-                row.throttles.insert(self.key.1, throttled);
-            });
-        }
-        throttle_ms
-    }
-
-    /// Returns the milliseconds that repay the debt.
-    fn add(&self, amount: f64) -> i32 {
-        self.update(|_| amount)
-    }
-
-    /// As `add`, but `amount` is given the milliseconds needed to repay the present debt. Both
-    /// steps happen under one lock.
-    fn update(&self, amount: impl FnOnce(i32) -> f64) -> i32 {
-        let (shard, per_second) = (self.broker.shard(), self.per_second);
-        let shared = shard.common(Arc::<Mutex<Buckets>>::default);
-        let mut buckets = shared.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-        let now = shard.now();
-        if buckets.sweep_at.is_none_or(|at| at <= now) {
-            buckets.all.retain(|_, bucket| bucket.used_at(now) > 0.0);
-            buckets.sweep_at = Some(now + SWEEP_EVERY);
-        }
-        let has_space = buckets.all.len() < BUCKETS_MAX || buckets.all.contains_key(&self.key);
-        let key = if has_space { self.key.clone() } else { (QuotaEntity::default(), self.key.1) };
-        let bucket = buckets.all.entry(key).or_insert(Bucket { used: 0.0, at: now, per_second });
-        let debt_ms = |used: f64| ((used - self.burst()) / per_second * 1e3).max(0.0) as i32;
-        let used = bucket.used_at(now);
-        *bucket = Bucket { used: used + amount(debt_ms(used)), at: now.max(bucket.at), per_second };
-        let throttle_ms = debt_ms(bucket.used);
-        self.broker.network().stats.throttles.update(|count| count + u64::from(throttle_ms > 0));
-        throttle_ms
-    }
 }
 
 /// Keeps a connection from starting requests for this time.
-pub(crate) fn mute(broker: &Broker, context: &ConnectionContext, time: Duration) {
-    let now = broker.shard().now();
+pub(crate) fn mute(shard: &Shard, context: &ConnectionContext, time: Duration) {
+    let now = shard.now();
     let until = now + time;
     // Throttles that overlap count once.
     let from = context.muted_until.get().unwrap_or(now).max(now);
@@ -168,25 +198,18 @@ pub(crate) fn mute(broker: &Broker, context: &ConnectionContext, time: Duration)
     context.muted_until.update(|before| before.max(Some(until)));
 }
 
-fn awaits_login(broker: &Broker, context: &ConnectionContext) -> bool {
-    let mut listeners = broker.options().security.listeners.iter();
+fn awaits_login(options: &Options, context: &ConnectionContext) -> bool {
+    let mut listeners = options.security.listeners.iter();
     !context.is_authenticated() && listeners.any(|it| it.has_sasl && *it.name == *context.listener)
-}
-
-/// Charges the bytes of a Produce or a Fetch, and returns `throttle_time_ms`.
-pub(crate) fn charge(broker: &Broker, request: &Request, rate: Rate, bytes: usize) -> i32 {
-    let charge = |rate, amount| {
-        Quota::of(broker, request, rate).map_or(0, |quota| quota.charge(&request.context, amount))
-    };
-    charge(rate, bytes).max(charge(Rate::RequestTime, 0))
 }
 
 /// Whether an address may open one more connection now. Refused ones do not count.
 pub(crate) fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
-    let Some(quota) = of_address(broker, address) else { return true };
-    let is_admitted = quota.add(1.0) == 0;
+    let Some(quota) = of_address(broker.metadata(), address) else { return true };
+    let quotas = Quotas::of(broker);
+    let is_admitted = quotas.add(&quota, 1.0) == 0;
     if !is_admitted {
-        quota.add(-1.0);
+        quotas.add(&quota, -1.0);
         let is_default = quota.entity.ip == QuotaName::Default;
         let rejected =
             Rejected { is_default, limit: quota.per_second, last_ms: broker.shard().wall_ms() };
@@ -197,16 +220,16 @@ pub(crate) fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
 
 /// The `connection_creation_rate` of an address, per second.
 pub(crate) fn connection_rate(broker: &Broker, address: IpAddr) -> Option<f64> {
-    of_address(broker, address).map(|quota| quota.per_second)
+    of_address(broker.metadata(), address).map(|quota| quota.per_second)
 }
 
-fn of_address(broker: &Broker, address: IpAddr) -> Option<Quota> {
-    let image = broker.metadata().image_with_quotas()?;
+fn of_address(metadata: &MetadataCache, address: IpAddr) -> Option<Quota> {
+    let image = metadata.image_with_quotas()?;
     let key_of = |ip| (QuotaEntity { ip, ..QuotaEntity::default() }, Rate::Connections);
     let (key, quotas) = (key_of(Exact(address.to_canonical().to_string())), &image.access().quotas);
     let found = quotas.get_key_value(&key).or(quotas.get_key_value(&key_of(QuotaName::Default)));
     let (entity, per_second) = found.map(|(key, limit)| (key.0.clone(), limit.per_second()))?;
-    Some(Quota { broker: broker.clone(), key, entity, per_second })
+    Some(Quota { key, entity, per_second })
 }
 
 /// Has `handle` start a request, and charges the time for which that runs on this shard.
@@ -215,21 +238,22 @@ pub(super) fn charge_time(
     request: Request,
     handle: impl FnOnce(Broker, Request) -> LocalFuture<Response>,
 ) -> LocalFuture<Response> {
-    let Some(quota) = Quota::of(&broker, &request, Rate::RequestTime) else {
+    let Some(quota) = Quotas::of(&broker).find(&request, Rate::RequestTime) else {
         return handle(broker, request);
     };
     let (shard, context) = (broker.shard().clone(), request.context.clone());
     let begins_with_throttle = request.api_key == ApiKey::Metadata && request.version >= 3;
     let begin = shard.now();
-    let mut responding = handle(broker, request);
+    let mut responding = handle(broker.clone(), request);
     let mut used = REQUEST_OVERHEAD + shard.now().saturating_since(begin);
     Box::pin(std::future::poll_fn(move |task| {
         let begin = shard.now();
         let polled = responding.as_mut().poll(task);
         used += shard.now().saturating_since(begin);
         polled.map(|mut response| {
-            quota.add(used.as_secs_f64() * 100.0);
-            let ms = quota.charge(&context, 0);
+            let quotas = Quotas::of(&broker);
+            quotas.add(&quota, used.as_secs_f64() * 100.0);
+            let ms = quotas.charge(&quota, &context, 0);
             match &mut response {
                 Response::Encoded(parts) if begins_with_throttle => {
                     parts[0] = [&ms.to_be_bytes(), &parts[0][4..]].concat().into();
@@ -267,7 +291,7 @@ pub(super) fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<
         ApiKey::CreatePartitions => 3,
         _ => return table::respond(broker, request),
     };
-    let Some(quota) = Quota::of(&broker, &request, Rate::Mutations) else {
+    let Some(quota) = Quotas::of(&broker).find(&request, Rate::Mutations) else {
         return table::respond(broker, request);
     };
     let is_strict = request.version >= strict_since;
@@ -275,7 +299,8 @@ pub(super) fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<
         let (context, before) = (request.context.clone(), broker.image());
         let mut asked = asked_mutations(&broker, &before, &request.body);
         let mut is_refused = false;
-        quota.update(|debt_ms| {
+        let quotas = Quotas::of(&broker);
+        quotas.update(&quota, |debt_ms| {
             is_refused = is_strict && debt_ms > 0;
             if is_refused {
                 asked.clear();
@@ -287,9 +312,10 @@ pub(super) fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<
             None => table::respond(broker.clone(), request).await,
         };
         if let Some(throttle_ms) = settle(&mut reply, &before, &mut asked) {
-            quota.add(-asked.values().sum::<f64>());
+            quotas.add(&quota, -asked.values().sum::<f64>());
             // A client of a strict version learns of its debt when its next request is refused.
-            *throttle_ms = if is_refused || !is_strict { quota.charge(&context, 0) } else { 0 };
+            *throttle_ms =
+                if is_refused || !is_strict { quotas.charge(&quota, &context, 0) } else { 0 };
         }
         reply
     })

@@ -15,7 +15,7 @@ use net::service::Proofs;
 use net::{ConnectionContext, HttpRequest, HttpResponse, LocalFuture, Request, Response};
 
 use crate::api;
-use crate::api::quotas::Quota;
+use crate::api::quotas::Quotas;
 use crate::api::records::produce::Queue;
 use crate::api::topics::listings;
 use crate::connections::limits::ConnectionCounts;
@@ -82,7 +82,7 @@ struct Produces {
 impl ProduceQueue for Produces {
     fn start(&self, request: &Request, body: &ProduceRequest, now: rt::Instant) -> Start {
         if self.broker.keeps_clients_out()
-            || Quota::of(&self.broker, request, Rate::RequestTime).is_some()
+            || Quotas::of(&self.broker).find(request, Rate::RequestTime).is_some()
         {
             return Start::Declined;
         }

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use metadata::TopicId;
 use net::batch::Batch;
+use rt::Shard;
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, Samples};
 use crate::shard::rpc::{silence, Rpc, RpcId};
-use crate::shard::validators::{Findings, Totals, ValidatedTopic};
+use crate::shard::validators::{Findings, Totals, ValidatedTopic, Validators};
 use crate::shard::Broker;
 
 /// Both requests are a topic's name.
@@ -100,28 +101,29 @@ impl Table {
     }
 }
 
-fn with_table<T>(broker: &Broker, work: impl FnOnce(&mut Table) -> T) -> T {
-    let table = broker.shard().common(Arc::<Mutex<Table>>::default);
+fn with_table<T>(shard: &Shard, work: impl FnOnce(&mut Table) -> T) -> T {
+    let table = shard.common(Arc::<Mutex<Table>>::default);
     let mut table = table.lock().unwrap_or_else(PoisonError::into_inner);
     work(&mut table)
 }
 
-fn prune(broker: &Broker, table: &mut Table) {
-    table.prune(broker.shard().wall_ms(), |topic| broker.validators().of(topic).is_some());
+fn prune(shard: &Shard, validators: &Validators, table: &mut Table) {
+    table.prune(shard.wall_ms(), |topic| validators.of(topic).is_some());
 }
 
 /// `judged` is the result of the batch's check, or why there is none.
 pub(crate) fn note(
-    broker: &Broker,
+    shard: &Shard,
+    validators: &Validators,
     topic: &ValidatedTopic,
     client: Client<'_>,
     batch: &Batch,
     judged: &Result<Findings, String>,
 ) {
     let totals = topic.totals.get_or_init(|| {
-        with_table(broker, |table| {
+        with_table(shard, |table| {
             // Without scrapes, the rows of deleted topics would otherwise stay.
-            prune(broker, table);
+            prune(shard, validators, table);
             table.totals.entry(topic.id).or_default().clone()
         })
     });
@@ -136,9 +138,9 @@ pub(crate) fn note(
         },
         Err(why) => (0, batch.header.record_count as u64, why),
     };
-    let (names, now_ms) = (client.names(), broker.shard().wall_ms());
+    let (names, now_ms) = (client.names(), shard.wall_ms());
     totals.unchecked.fetch_add(unchecked, Relaxed);
-    with_table(broker, |table| {
+    with_table(shard, |table| {
         let row = table.row(topic.id, names);
         row.invalid_records += invalid;
         row.unchecked_records += unchecked;
@@ -175,7 +177,8 @@ pub async fn totals_of_cluster(broker: &Broker, topic: &str) -> (u64, u64) {
 
 pub(super) fn totals_of_node(broker: &Broker, topic: &str) -> Totals {
     let id = broker.image().topic(topic).map(|it| it.id);
-    let totals = with_table(broker, |table| table.totals.get(&id?).cloned()).unwrap_or_default();
+    let totals =
+        with_table(broker.shard(), |table| table.totals.get(&id?).cloned()).unwrap_or_default();
     let [records, unchecked] =
         [&totals.records, &totals.unchecked].map(|it| it.load(Relaxed).into());
     Totals { records, unchecked, ..Totals::default() }
@@ -183,16 +186,16 @@ pub(super) fn totals_of_node(broker: &Broker, topic: &str) -> Totals {
 
 pub(super) fn of_node(broker: &Broker, topic: &str) -> Vec<Violator> {
     let id = broker.image().topic(topic).map(|it| it.id);
-    with_table(broker, |table| {
-        prune(broker, table);
+    with_table(broker.shard(), |table| {
+        prune(broker.shard(), broker.validators(), table);
         let rows = id.and_then(|id| table.topics.get(&id));
         rows.into_iter().flat_map(BTreeMap::values).cloned().collect()
     })
 }
 
 pub(super) fn add_samples(broker: &Broker, samples: &mut Samples) {
-    let (topics, totals) = with_table(broker, |table| {
-        prune(broker, table);
+    let (topics, totals) = with_table(broker.shard(), |table| {
+        prune(broker.shard(), broker.validators(), table);
         (table.topics.clone(), table.totals.clone())
     });
     for (topic, totals) in totals {

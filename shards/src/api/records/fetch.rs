@@ -8,36 +8,33 @@
 //! A consumer that names its rack is sent to a follower there
 //! without any `replica.selector.class`. Followers do not use Fetch, since replication has its own port.
 
+mod owners;
 mod reading;
+mod response;
 mod slots;
 
 use std::time::Duration;
 
 use kafka_protocol::messages::{FetchRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use metadata::access::Rate;
 use net::clients::Sampled;
 use net::phases::{Phase, Stopwatch, Timed};
-use net::wire::{
-    encode_fetch, AbortedTransaction, EpochEnd, FetchPartition, FetchResponseBody, FetchTopic,
-};
-use net::{ApiKey, ErrorCode, Request, Response};
-use uuid::Uuid;
+use net::{ErrorCode, Request, Response};
 
 use crate::api::authorization::Caller;
 use crate::api::diagnosis::samples;
-use crate::api::quotas;
+use crate::api::quotas::Quotas;
 use crate::api::records::current_leaders::{
-    awaits_successor, CurrentLeaders, SUCCESSOR_INTERVAL, SUCCESSOR_WAIT_MAX,
+    awaits_successor, SUCCESSOR_INTERVAL, SUCCESSOR_WAIT_MAX,
 };
-use crate::fetch::sessions::{Ask, LastResponse, Plan, SessionRequest, TopicKey};
-use crate::fetch::FetchedPartition;
-use crate::shard::health::{Failures, Operation};
-use crate::shard::stats::Stats;
+use crate::config::Options;
+use crate::fetch::sessions::{Ask, SessionRequest, TopicKey};
 use crate::shard::Broker;
+use owners::Owners;
 use reading::{read_until_enough, Limits};
+use response::{refuse, throttled, Responder};
 pub(crate) use slots::locate;
-use slots::{Consumer, Slot, Slots};
+use slots::{Consumer, Slots};
 
 /// From this version on topics are named by id.
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -55,10 +52,11 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     if !(0..=1).contains(&body.isolation_level) {
         return refuse(broker.stats(), &request, ErrorCode::InvalidRequest);
     }
-    let by_id = version >= TOPIC_IDS_SINCE;
-    let now = broker.shard().now();
-    let random = broker.shard().random();
-    let plan = broker.sessions().borrow_mut().begin(session_request(&body, by_id), now, random);
+    let shard = broker.shard();
+    let network = broker.network();
+    let now = shard.now();
+    let random = shard.random();
+    let plan = broker.sessions().borrow_mut().begin(session_request(&body, version), now, random);
     let mut plan = match plan {
         Ok(plan) => plan,
         Err(refused) => return refuse(broker.stats(), &request, refused.0),
@@ -66,7 +64,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     let read_committed = body.isolation_level == 1;
     if request.context.takes_sample(Sampled::Fetch, now) {
         samples::note_fetch(
-            broker.shard(),
+            shard,
             broker.metadata(),
             &broker.sessions().borrow(),
             &request.context,
@@ -74,14 +72,10 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
             read_committed,
         );
     }
-    let quota = quotas::Quota::of(&broker, &request, Rate::Fetch);
-    if let Some(throttle_time_ms @ 1..) = quota.as_ref().map(|it| it.charge(&request.context, 0)) {
-        // An empty response cannot begin a session.
-        let response = FetchResponseBody {
-            throttle_time_ms,
-            ..empty(if plan.incremental { plan.session_id } else { 0 })
-        };
-        return Response::Encoded(encode_fetch(response, version));
+    let quotas = Quotas::of(&broker);
+    let quota = quotas.find(&request, Rate::Fetch);
+    if let Some(time_ms @ 1..) = quota.as_ref().map(|it| quotas.charge(it, &request.context, 0)) {
+        return throttled(&request, &plan, time_ms);
     }
     let burst_bytes = quota.map_or(u32::MAX, |it| it.burst() as u32);
     let mut limits = Limits::of(
@@ -93,42 +87,56 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     if let Some(end) = session_end {
         limits.max_wait = limits.max_wait.min(end.saturating_since(now));
     }
-    let consumer = consumer(&broker, &request, &body, is_foreign_replica);
-    let mut stopwatch = Stopwatch::since(broker.network().phases.sample(Timed::Fetch, now));
+    let caller = Caller::of(&broker, &request);
+    let consumer = consumer(broker.options(), caller, &request, &body, is_foreign_replica);
+    let mut stopwatch = Stopwatch::since(network.phases.sample(Timed::Fetch, now));
     let mut slots = Slots::new(broker.sessions(), broker.cluster(), consumer, &mut plan, now);
-    // Reserves the memory until this handler returns the response; from then on the connection
-    // accounts for it.
-    let Some(_held) = read_until_enough(&broker, &mut slots, &limits, &mut stopwatch).await else {
+    let owners = Owners::of(&broker);
+    // The memory stays reserved until this handler returns. Then the connection accounts for it.
+    let Some(_held) =
+        read_until_enough(shard, network, owners, &mut slots, &limits, &mut stopwatch).await
+    else {
         return Response::Close { reason: "a long Fetch has waited too long for memory" };
     };
-    if session_end.is_some_and(|end| broker.shard().now() > end + LAST_READ_MAX) {
+    if session_end.is_some_and(|end| shard.now() > end + LAST_READ_MAX) {
         return Response::Close {
             reason: "the session has expired while a Fetch waited for memory",
         };
     }
     let slots = slots.finish();
-    let until = broker.shard().now() + SUCCESSOR_WAIT_MAX;
+    let until = shard.now() + SUCCESSOR_WAIT_MAX;
     while !is_foreign_replica
         && slots.iter().any(|slot| awaits_successor(broker.cluster(), slot.found.error, slot.group))
-        && broker.shard().now() < until
+        && shard.now() < until
     {
-        broker.shard().sleep(SUCCESSOR_INTERVAL).await;
-        stopwatch.lap(broker.shard(), Phase::Replicas);
+        shard.sleep(SUCCESSOR_INTERVAL).await;
+        stopwatch.lap(shard, Phase::Replicas);
     }
-    stopwatch.stop(&broker.network().phases, Timed::Fetch);
-    response(&broker, &request, &plan, slots, read_committed)
+    stopwatch.stop(&network.phases, Timed::Fetch);
+    responder(&broker).respond(&request, &plan, slots, read_committed)
+}
+
+fn responder(broker: &Broker) -> Responder<'_> {
+    Responder {
+        shard: broker.shard(),
+        stats: broker.stats(),
+        sessions: broker.sessions(),
+        cluster: broker.cluster(),
+        options: broker.options(),
+        quotas: Quotas::of(broker),
+    }
 }
 
 fn consumer<'a>(
-    broker: &Broker,
+    options: &Options,
+    caller: Option<Caller>,
     request: &Request,
     body: &'a FetchRequest,
     is_replica: bool,
 ) -> Consumer<'a> {
-    let is_other =
-        |rack: &&str| !rack.is_empty() && broker.options().settings.rack() != Some(*rack);
+    let is_other = |rack: &&str| !rack.is_empty() && options.settings.rack() != Some(*rack);
     Consumer {
-        caller: Caller::of(broker, request),
+        caller,
         other_rack: Some(body.rack_id.as_str()).filter(is_other),
         read_committed: body.isolation_level == 1,
         knows_followers: request.version >= FOLLOWERS_SINCE,
@@ -136,104 +144,8 @@ fn consumer<'a>(
     }
 }
 
-/// A response with a top-level error and without topics.
-fn refuse(stats: &Stats, request: &Request, error: ErrorCode) -> Response {
-    stats.count_error(&request.context, ApiKey::Fetch, error.code());
-    let response = FetchResponseBody { error, ..empty(0) };
-    Response::Encoded(encode_fetch(response, request.version))
-}
-
-fn empty(session_id: i32) -> FetchResponseBody {
-    FetchResponseBody {
-        throttle_time_ms: 0,
-        error: ErrorCode::None,
-        session_id,
-        topics: Vec::new(),
-        node_endpoints: Vec::new(),
-    }
-}
-
-/// Builds the response from what was read. An incremental response contains only partitions that have
-/// changed.
-fn response(
-    broker: &Broker,
-    request: &Request,
-    plan: &Plan,
-    slots: Vec<Slot>,
-    read_committed: bool,
-) -> Response {
-    let mut response = empty(plan.session_id);
-    let mut bytes = 0;
-    let mut leaders = CurrentLeaders::new(broker.cluster(), broker.options(), &request.context);
-    for Slot { topic, partition, group, found, .. } in slots {
-        let told =
-            LastResponse { high_watermark: found.high_watermark, log_start: found.log_start };
-        let has_news = !found.records.is_empty() || found.ends_wait() || !found.error.is_none();
-        let mut sessions = broker.sessions().borrow_mut();
-        let changed = sessions.note(plan.session_id, &topic, partition, told, has_news);
-        if plan.incremental && !changed {
-            continue;
-        }
-        bytes += found.bytes();
-        group.inspect(|group| request.context.note_records(group.0, &found.records));
-        broker.stats().count_error(&request.context, ApiKey::Fetch, found.error.code());
-        if let Some(group) = group.filter(|_| found.error == ErrorCode::KafkaStorageError) {
-            Failures::failed_on_node(broker.shard(), Operation::Fetch(group), found.error.name());
-        }
-        let current_leader = match found.error {
-            ErrorCode::None => None,
-            error => leaders.after(error, group),
-        };
-        let data = partition_data(partition, found, read_committed);
-        let data = FetchPartition { current_leader, ..data };
-        match response.topics.last_mut().filter(|last| is_topic(last, &topic)) {
-            Some(last) => last.partitions.push(data),
-            None => {
-                let (name, id) = match topic {
-                    TopicKey::Name(name) => (StrBytes::from_string(name), Uuid::nil()),
-                    TopicKey::Id(id) => (StrBytes::default(), id),
-                };
-                response.topics.push(FetchTopic { name, id, partitions: vec![data] });
-            }
-        }
-    }
-    response.throttle_time_ms = quotas::charge(broker, request, Rate::Fetch, bytes);
-    broker.stats().fetched(bytes as u64);
-    response.node_endpoints = leaders.endpoints();
-    Response::Encoded(encode_fetch(response, request.version))
-}
-
-fn is_topic(topic_response: &FetchTopic, topic: &TopicKey) -> bool {
-    match topic {
-        TopicKey::Name(name) => *topic_response.name == **name,
-        TopicKey::Id(id) => topic_response.id == *id,
-    }
-}
-
-fn partition_data(index: i32, found: FetchedPartition, read_committed: bool) -> FetchPartition {
-    // If Kafka refuses a partition without looking at it, the list is empty and not null.
-    let unknown =
-        matches!(found.error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
-    let aborted = found.aborted.iter().map(|it| AbortedTransaction {
-        producer_id: it.producer_id,
-        first_offset: it.first_offset,
-    });
-    let diverging_epoch = found.diverging.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
-    FetchPartition {
-        index,
-        error: found.error,
-        high_watermark: found.high_watermark,
-        last_stable_offset: found.last_stable_offset,
-        log_start_offset: found.log_start,
-        diverging_epoch,
-        current_leader: None,
-        aborted_transactions: (read_committed || unknown).then(|| aborted.collect()),
-        preferred_read_replica: found.nearer.map_or(-1, |node| node.0),
-        records: found.records,
-    }
-}
-
-fn session_request(body: &FetchRequest, by_id: bool) -> SessionRequest {
+fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {
+    let by_id = version >= TOPIC_IDS_SINCE;
     let key = |name: &TopicName, id| {
         if by_id {
             TopicKey::Id(id)

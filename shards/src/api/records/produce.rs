@@ -19,6 +19,8 @@
 mod append;
 mod batch_wait;
 mod check;
+mod deferred;
+mod in_flight;
 mod queue;
 mod schemas;
 

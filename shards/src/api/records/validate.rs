@@ -10,10 +10,10 @@ use bytes::Bytes;
 use net::batch::BatchHeader;
 use net::compress::Codec;
 use net::ErrorCode;
-use rt::{Semaphore, ShardId};
+use rt::{Semaphore, Shard, ShardId};
 
 use crate::config::{Compression, TopicConfig};
-use crate::partition::validation::{self, Effort, Refused, Stored};
+use crate::partition::validation::{self, Effort, Refused, Stored, Workers};
 use crate::shard::Broker;
 
 /// The largest batch that is decompressed or recompressed on the shard, and what it may decompress to.
@@ -48,32 +48,42 @@ impl Produced<'_> {
         self.records.and_then(|records| BatchHeader::parse(records).ok())
     }
 
-    /// Validates a batch that needs a codec.
-    pub(crate) async fn validate(&self, broker: &Broker, effort: &mut Effort) -> Validated {
-        let Some(header) = self.header() else { return self.run(effort) };
+    /// Validates a batch that needs a codec. None if it needs [`Self::validate_on_threads`].
+    pub(crate) async fn validate_on_shard(
+        &self,
+        shard: &Shard,
+        workers: &Workers,
+        effort: &mut Effort,
+    ) -> Option<Validated> {
+        let Some(header) = self.header() else { return Some(self.run(effort)) };
         let is_unread = effort.trusts_headers && self.config.compression == Compression::Producer;
         if header.size_bytes() <= INLINE_MAX_BYTES || is_unread {
             let attempt = effort.attempt(INLINE_DECOMPRESSED_MAX_BYTES);
             let validated = self.run(&attempt);
             let spent_bytes = attempt.spent_bytes() - effort.spent_bytes();
             let cost_bytes = SETUP_BYTES + spent_bytes.max(header.size_bytes() as u64);
-            broker.validation_workers().count_and_yield(broker.shard(), cost_bytes).await;
+            workers.count_and_yield(shard, cost_bytes).await;
             if !attempt.is_attempt_exceeded() {
                 *effort = attempt;
-                return validated;
+                return Some(validated);
             }
         }
-        Box::pin(self.validate_on_threads(broker, effort)).await
+        None
     }
 
-    async fn validate_on_threads(&self, broker: &Broker, effort: &mut Effort) -> Validated {
+    /// A huge batch goes to shard 0, which has the node's queue for such batches.
+    pub(crate) async fn validate_on_threads(
+        &self,
+        broker: &Broker,
+        effort: &mut Effort,
+    ) -> Validated {
         let job = self.job(effort.attempt(USUAL_DECOMPRESSED_MAX_BYTES));
         let (mut attempt, mut validated) =
-            on_thread(broker, &broker.validation_workers().usual, job).await?;
+            on_thread(broker.shard(), &broker.validation_workers().usual, job).await?;
         if attempt.is_attempt_exceeded() {
             let job = self.job(effort.attempt(usize::MAX));
             let run = |first: Broker| async move {
-                on_thread(&first, &first.validation_workers().huge, job).await
+                on_thread(first.shard(), &first.validation_workers().huge, job).await
             };
             (attempt, validated) = broker.call(ShardId(0), run).await?;
         }
@@ -99,12 +109,12 @@ impl Produced<'_> {
 }
 
 async fn on_thread<T: Send + 'static>(
-    broker: &Broker,
+    shard: &Shard,
     queue: &Semaphore,
     job: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refused> {
     let _turn = queue.acquire(1).await;
-    broker.shard().blocking(job).await.map_err(|error| {
+    shard.blocking(job).await.map_err(|error| {
         let message = format!("the broker cannot validate the batch now; send it again: {error}");
         Refused::with_message(ErrorCode::NotEnoughReplicas, message)
     })

@@ -244,7 +244,8 @@ impl Handler<'_> {
         fetch: Fetch,
     ) {
         let (broker, shard, mut budget) = (self.broker, self.broker.shard(), fetch.budget);
-        let burst = quotas::Quota::of(broker, self.request, Rate::Fetch)
+        let burst = quotas::Quotas::of(broker)
+            .find(self.request, Rate::Fetch)
             .map_or(u32::MAX, |it| it.burst() as u32);
         budget.bytes =
             budget.bytes.min(broker.metadata().config().fetch_max_bytes.min(burst.max(1)) as usize);
@@ -375,7 +376,8 @@ impl Handler<'_> {
             }
         }
         response.node_endpoints = leaders.endpoints();
-        response.throttle_time_ms = quotas::charge(broker, request, Rate::Fetch, bytes);
+        response.throttle_time_ms =
+            quotas::Quotas::of(broker).charge_bytes(request, Rate::Fetch, bytes);
         broker.stats().fetched(bytes as u64);
         Response::Encoded(response.encode(request.api_key, request.version))
     }

@@ -3,21 +3,19 @@
 //! Each record is read once: a fetch that waits adds only what is new in the partitions that have
 //! changed. Waiting itself needs no message to any shard. On the connection's shard.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::FetchRequest;
 use net::limits::{Charge, MemoryBudget};
 use net::phases::{Phase, Stopwatch};
-use net::ErrorCode;
-use rt::{Shard, ShardId};
+use net::{ErrorCode, Network};
+use rt::Shard;
 
+use super::owners::Owners;
 use super::slots::{Slot, Slots};
 use crate::fetch::waves::{covering, Waves};
 use crate::fetch::{self, FetchedPartition, Item, Reach};
-use crate::shard::replicas::follower_reads;
-use crate::shard::Broker;
 
 /// Requests that hold this much memory wait at most so long for records, and again for more memory.
 const LONG_REQUEST_BYTES: usize = 16 << 10;
@@ -69,19 +67,21 @@ impl Limits {
 /// Reads until the response has `min_bytes`, can take no more, has an error, or the time is over.
 /// Returns the memory of its records, or `None` if it has waited too long for that.
 pub(super) async fn read_until_enough(
-    broker: &Broker,
+    shard: &Shard,
+    network: &Network,
+    owners: Owners<'_>,
     slots: &mut Slots<'_>,
     limits: &Limits,
     stopwatch: &mut Stopwatch,
 ) -> Option<Charge> {
-    let deadline = broker.shard().now() + limits.max_wait;
+    let deadline = shard.now() + limits.max_wait;
     let mut reading =
-        Reading { broker, limits, stopwatch, held: broker.network().memory.charge(0) };
+        Reading { shard, network, owners, limits, stopwatch, held: network.memory.charge(0) };
     let mut due = Vec::from_iter(0..slots.all.len());
     loop {
         reading.read(slots, &due).await?;
         let read = due.iter().map(|place| &slots.all[*place]);
-        if reading.has_enough(read) || broker.shard().now() >= deadline {
+        if reading.has_enough(read) || shard.now() >= deadline {
             return Some(reading.held);
         }
         due.iter().for_each(|place| unshare(&mut slots.all[*place]));
@@ -90,15 +90,13 @@ pub(super) async fn read_until_enough(
         let unwatched = Vec::from_iter(read.filter(|slot| {
             slot.item.is_some() && (slot.found.is_loading || !slot.found.error.is_none())
         }));
-        let changed = rt::either(slots.watch.changed(), loaded(broker, &unwatched));
-        let _ = broker.shard().timeout_at(deadline, changed).await;
+        let changed = rt::either(slots.watch.changed(), loaded(owners, &unwatched));
+        let _ = shard.timeout_at(deadline, changed).await;
         let is_loading = unwatched.iter().any(|slot| slot.found.is_loading);
-        reading
-            .stopwatch
-            .lap(broker.shard(), if is_loading { Phase::Disk } else { Phase::Records });
+        reading.stopwatch.lap(shard, if is_loading { Phase::Disk } else { Phase::Records });
         unwatched.iter().for_each(|slot| slots.watch.mark(slot.index));
         // Fetches that hold records must not wait for each other's memory.
-        let may_go_on = reading.held.bytes() == 0 || !broker.network().memory.is_short();
+        let may_go_on = reading.held.bytes() == 0 || !network.memory.is_short();
         match may_go_on.then(|| slots.take_changed()).flatten() {
             Some(changed) => due = changed,
             None => return Some(reading.held),
@@ -107,7 +105,9 @@ pub(super) async fn read_until_enough(
 }
 
 struct Reading<'a> {
-    broker: &'a Broker,
+    shard: &'a Shard,
+    network: &'a Network,
+    owners: Owners<'a>,
     limits: &'a Limits,
     stopwatch: &'a mut Stopwatch,
     /// The bytes of all records so far.
@@ -124,7 +124,7 @@ impl Reading<'_> {
                 || slot.found.has_lost_marker()
         };
         self.held.bytes() >= self.limits.min_bytes
-            || (has_records && self.broker.network().memory.is_tight())
+            || (has_records && self.network.memory.is_tight())
             || read.any(|slot| slot.found.ends_wait() || (has_records && has_more(slot)))
     }
 
@@ -136,44 +136,21 @@ impl Reading<'_> {
         if items.is_empty() {
             return Some(());
         }
-        let mut memory =
-            self.limits.reserve(self.broker.shard(), &self.broker.network().memory).await?;
+        let mut memory = self.limits.reserve(self.shard, &self.network.memory).await?;
         let mut remaining_bytes =
             memory.bytes().min(self.limits.max_bytes.saturating_sub(self.held.bytes()));
         memory.set(remaining_bytes.min(LISTS_BYTES));
         let mut found = vec![FetchedPartition::failed(0, ErrorCode::None); items.len()];
         let first = covering(&items, remaining_bytes);
         let reach = move |item: &Item| if item.slot < first { Reach::Cache } else { Reach::Tail };
-        let calls = by_shard(self.broker, &items).map(|(shard, items)| {
-            let indexes = Vec::from_iter(items.iter().map(|it| slots.all[places[it.slot]].index));
-            let watch = slots.watch.clone();
-            self.broker.call(shard, move |broker| async move {
-                for (item, index) in items.iter().zip(indexes) {
-                    let Some(partition) = broker.partition(item.group) else { continue };
-                    rt::prefetch(&*partition);
-                    partition.borrow().log().prefetch();
-                    partition.borrow_mut().subscribe(&watch, index);
-                    follower_reads::note(
-                        broker.shard(),
-                        broker.follower_reads(),
-                        &partition.borrow(),
-                    );
-                }
-                fetch::read_in_turn(
-                    &|group| broker.partition_table().find(group),
-                    &items,
-                    remaining_bytes,
-                    &reach,
-                )
-                .await
-            })
-        });
-        for call in Vec::from_iter(calls) {
+        let index_of = |item: &Item| slots.all[places[item.slot]].index;
+        for call in self.owners.read_memory(&items, &slots.watch, index_of, remaining_bytes, reach)
+        {
             store(&mut found, call.await);
         }
-        self.stopwatch.lap(self.broker.shard(), Phase::Shard);
+        self.stopwatch.lap(self.shard, Phase::Shard);
         self.read_segments(&items, &mut found, remaining_bytes, memory).await;
-        self.stopwatch.lap(self.broker.shard(), Phase::Disk);
+        self.stopwatch.lap(self.shard, Phase::Disk);
         for ((place, item), mut found) in places.into_iter().zip(items).zip(found) {
             // Each shard may have read a first batch beyond the limits. Only one of them may stay.
             fetch::fit(
@@ -198,7 +175,7 @@ impl Reading<'_> {
         remaining_bytes: usize,
         mut memory: Charge,
     ) {
-        let network = self.broker.network();
+        let network = self.network;
         let mut waves =
             Waves::new(items, found, remaining_bytes.min(network.disk_read_max_bytes()));
         let Some(bytes) = waves.most_bytes(found) else { return };
@@ -208,22 +185,11 @@ impl Reading<'_> {
         memory.set(memory.bytes() + bytes);
         let reading = async {
             while let Some((items, left)) = waves.next(found) {
-                let calls = by_shard(self.broker, &items).map(|(shard, items)| {
-                    self.broker.call(shard, move |broker| async move {
-                        fetch::read_together(
-                            &|group| broker.partition_table().find(group),
-                            &items,
-                            left,
-                        )
-                        .await
-                    })
-                });
+                let calls = self.owners.read_segments(&items, left);
                 rt::join_all(calls).await.into_iter().for_each(|read| store(found, read));
             }
         };
-        network
-            .hold_briefly(self.broker.shard(), memory.bytes(), || drop((turn, memory)), reading)
-            .await;
+        network.hold_briefly(self.shard, memory.bytes(), || drop((turn, memory)), reading).await;
     }
 }
 
@@ -269,24 +235,12 @@ fn store(found: &mut [FetchedPartition], read: Vec<FetchedPartition>) {
 }
 
 /// Resolves when the records of one of these slots have arrived from the bucket.
-async fn loaded(broker: &Broker, slots: &[&Slot]) {
+async fn loaded(owners: Owners<'_>, slots: &[&Slot]) {
     let loading = slots.iter().filter(|slot| slot.found.is_loading);
     let items = Vec::from_iter(loading.filter_map(|slot| rest_of(slot)));
-    let calls = Vec::from_iter(by_shard(broker, &items).map(|(shard, items)| {
-        broker.call(shard, move |broker| async move {
-            fetch::wait(&|group| broker.partition_table().find(group), items).await
-        })
-    }));
+    let calls = owners.wait_for_bucket(&items);
     match calls.is_empty() {
         true => std::future::pending().await,
         false => rt::first(calls).await,
     }
-}
-
-fn by_shard(broker: &Broker, items: &[Item]) -> impl Iterator<Item = (ShardId, Vec<Item>)> + use<> {
-    let mut shards = BTreeMap::<_, Vec<_>>::new();
-    for item in items {
-        shards.entry(broker.shard_of(item.group)).or_default().push(*item);
-    }
-    shards.into_iter()
 }

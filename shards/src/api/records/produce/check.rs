@@ -8,15 +8,13 @@ use std::sync::Arc;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::ProduceRequest;
 use metadata::{Image, Topic, TopicId};
-use net::batch::BatchHeader;
+use net::batch::{Batch, BatchHeader};
 use net::produce::TOPIC_IDS_SINCE;
 use net::retry_order::Sent;
 use net::state_limits::StateLimits;
 use net::{ConnectionContext, ErrorCode, Request};
-use rt::Instant;
 use wal::GroupId;
 
-use super::schemas::{timed_out, SchemaCheck, WaitLimit, TIMEOUT};
 use super::{Acks, Append, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::authorization::Caller;
 use crate::api::records::validate::Produced;
@@ -24,10 +22,11 @@ use crate::config::{Options, TopicConfig};
 use crate::metrics::violations::Client;
 use crate::partition::failed_batches::{Boundary, FailedBatches};
 use crate::partition::refusals::{Refusal, Refusals};
-use crate::partition::validation::{Effort, Refused, Stored};
+use crate::partition::validation::{Effort, Refused, Stored, Workers};
 use crate::shard::coordination::verification::Claim;
-use crate::shard::validators::{Confirmation, ValidatedTopic};
-use crate::shard::Broker;
+use crate::shard::disks::directories::DataDirectories;
+use crate::shard::metadata_cache::MetadataCache;
+use crate::shard::validators::{ValidatedTopic, Validators};
 
 /// The most batches in a request. Each takes about 2 KB until it gets a response, however short it is.
 const BATCHES_MAX: usize = 100_000;
@@ -49,13 +48,23 @@ struct Demands<'a> {
     schemas: Option<Rc<ValidatedTopic>>,
 }
 
+/// The parts of the connection's shard that the checks need. It only borrows them.
+pub(super) struct Checker<'a> {
+    pub metadata: &'a MetadataCache,
+    pub directories: &'a DataDirectories,
+    pub state_limits: &'a StateLimits,
+    pub validators: &'a Validators,
+    pub workers: &'a Workers,
+    pub refusals: &'a Refusals,
+}
+
 /// The checks of one request.
 pub(super) struct Checks {
     version: i16,
     now_ms: i64,
-    effort: Effort,
+    pub effort: Effort,
     claim: Option<Claim>,
-    context: Rc<ConnectionContext>,
+    pub context: Rc<ConnectionContext>,
 }
 
 impl Checks {
@@ -73,15 +82,17 @@ impl Checks {
         Checks { version: request.version, now_ms, effort, claim, context: request.context.clone() }
     }
 
-    /// Adds a result for each batch, in order, without waiting.
+    /// Adds a result for each batch, in order, without waiting. `check_schemas` asks the registry's
+    /// validator, and returns None if that would have to wait.
     pub(crate) fn run(
         &self,
-        (broker, image): (&Broker, &Image),
-        request: &Request,
+        (checker, image): (&Checker<'_>, &Image),
+        caller: Option<Caller>,
         body: &ProduceRequest,
         results: &mut Vec<Checked>,
+        check_schemas: impl Fn(&Rc<ValidatedTopic>, &Batch) -> Option<Result<(), Refused>>,
     ) {
-        let (caller, version) = (Caller::of(broker, request), self.version);
+        let version = self.version;
         let terms = terms(body, version);
         let terms = caller.iter().try_for_each(|it| it.check_transaction(body)).and(terms);
         for topic in &body.topic_data {
@@ -89,52 +100,53 @@ impl Checks {
                 caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
             let known = allowed.and(topic_of(image, topic, version));
             let demands = known.and_then(|topic| {
-                let config = broker.metadata().topic_config(topic.id);
+                let config = checker.metadata.topic_config(topic.id);
                 let config = config.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-                Ok(Demands { topic, config, schemas: broker.validators().of(topic.id) })
+                Ok(Demands { topic, config, schemas: checker.validators.of(topic.id) })
             });
             results.extend(topic.partition_data.iter().map(|data| match (&terms, &demands) {
                 (Err(error), _) | (_, Err(error)) => Checked::Refused(Refused::code(*error)),
-                (Ok(terms), Ok(demands)) => self.check((broker, request), demands, data, *terms),
+                (Ok(terms), Ok(demands)) => {
+                    self.check(checker, demands, data, *terms, &check_schemas)
+                }
             }));
         }
     }
 
     fn check(
         &self,
-        (broker, request): (&Broker, &Request),
+        checker: &Checker<'_>,
         Demands { topic, config, schemas }: &Demands<'_>,
         data: &PartitionProduceData,
         terms: Terms,
+        check_schemas: &impl Fn(&Rc<ValidatedTopic>, &Batch) -> Option<Result<(), Refused>>,
     ) -> Checked {
         let Some(located) = topic.partition(data.index) else {
             return Checked::Refused(Refused::code(ErrorCode::UnknownTopicOrPartition));
         };
-        if broker.directories().is_full() {
+        if checker.directories.is_full() {
             let message = "the broker's disk has reached disk_reserve_bytes".to_owned();
             self.sent(located.group, terms, data).iter().for_each(Sent::refused);
             return Checked::Refused(Refused::with_message(ErrorCode::KafkaStorageError, message));
         }
-        self.note_producer(broker.state_limits(), data);
+        self.note_producer(checker.state_limits, data);
         let produced = self.produced(&topic.name, config, data);
         let (group, name) = (located.group, &topic.name);
         let deferred =
             || Checked::Deferred(group, terms, name.clone(), config.clone(), schemas.clone());
-        let must_yield = schemas.is_some() && broker.validation_workers().is_turn_over();
+        let must_yield = schemas.is_some() && checker.workers.is_turn_over();
         if must_yield || produced.needs_codec() {
             return deferred();
         }
         let (validated, mut verdict) = (produced.run(&self.effort), Ok(()));
         if let (Some(topic), Ok(stored)) = (schemas, &validated) {
-            let client = self.client(request.client_id.as_deref().unwrap_or_default());
-            let check = SchemaCheck { broker, topic, client, effort: &self.effort };
-            let Some(checked) = check.at_once(&stored.batch) else { return deferred() };
+            let Some(checked) = check_schemas(topic, &stored.batch) else { return deferred() };
             verdict = checked;
         }
-        self.validated(&broker.stats().refusals, group, terms, data, (validated, verdict))
+        self.validated(checker.refusals, group, terms, data, (validated, verdict))
     }
 
-    fn client<'a>(&'a self, id: &'a str) -> Client<'a> {
+    pub(crate) fn client<'a>(&'a self, id: &'a str) -> Client<'a> {
         Client { user: self.context.user(), id }
     }
 
@@ -148,50 +160,7 @@ impl Checks {
         header.iter().for_each(|it| producers.holders().note_producer(it.producer_id, holder));
     }
 
-    /// Completes the deferred results, in order. If the request times out or its client leaves while it waits for a schema's
-    /// check, nothing of it is stored.
-    pub(crate) async fn run_deferred(
-        &self,
-        broker: &Broker,
-        (client_id, body, read_at): (&str, &ProduceRequest, Instant),
-        results: &mut [Checked],
-    ) {
-        let (mut effort, mut confirmation) = (self.effort.clone(), Confirmation::NotAsked);
-        let context = (body.acks != 0).then_some(&*self.context);
-        let timeout = Some(super::timeout(body)).filter(|it| body.acks != 0 && !it.is_zero());
-        let (wait_limit, mut is_late) =
-            (WaitLimit { deadline: read_at + timeout.unwrap_or(TIMEOUT), context }, false);
-        for ((_, data), result) in batches(body).zip(&mut *results) {
-            let Checked::Deferred(group, terms, name, config, schemas) = result else { continue };
-            let produced = self.produced(name, config, data);
-            let mut verdict = Ok(());
-            let validated = match produced.needs_codec() {
-                true => produced.validate(broker, &mut effort).await,
-                false => produced.run(&effort),
-            };
-            if let (Some(topic), Ok(stored)) = (&*schemas, &validated) {
-                let client = self.client(client_id);
-                let check = SchemaCheck { broker, topic, client, effort: &effort };
-                verdict = check.run(&stored.batch, &mut confirmation, wait_limit).await;
-                is_late |= !topic.rules.only_counts && wait_limit.has_ended(broker.shard());
-            }
-            *result = self.validated(
-                &broker.stats().refusals,
-                *group,
-                *terms,
-                data,
-                (validated, verdict),
-            );
-        }
-        for result in results.iter_mut().filter(|_| is_late) {
-            if let Checked::For(_, PartitionRequest::Append(append)) = result {
-                append.sent.iter().for_each(Sent::refused);
-                *result = Checked::Refused(timed_out());
-            }
-        }
-    }
-
-    fn produced<'a>(
+    pub(crate) fn produced<'a>(
         &self,
         topic: &'a Arc<str>,
         config: &'a Arc<TopicConfig>,
@@ -207,7 +176,7 @@ impl Checks {
     }
 
     /// `verdict` is that of the schema rules.
-    fn validated(
+    pub(crate) fn validated(
         &self,
         refusals: &Refusals,
         group: GroupId,

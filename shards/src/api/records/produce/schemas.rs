@@ -89,7 +89,8 @@ impl SchemaCheck<'_> {
             let wait_limit = WaitLimit { deadline: broker.shard().now() + TIMEOUT, context: None };
             let judged =
                 judge(&broker, &topic, &batch, &mut Confirmation::NotAsked, wait_limit).await;
-            violations::note(&broker, &topic, Client { user: &user, id: &id }, &batch, &judged);
+            let client = Client { user: &user, id: &id };
+            violations::note(broker.shard(), broker.validators(), &topic, client, &batch, &judged);
             drop(memory);
         };
         self.broker.shard().spawn(counting).detach();
@@ -97,7 +98,8 @@ impl SchemaCheck<'_> {
     }
 
     fn conclude(&self, batch: &Batch, judged: Result<Findings, String>) -> Result<(), Refused> {
-        violations::note(self.broker, self.topic, self.client, batch, &judged);
+        let SchemaCheck { broker, topic, client, .. } = *self;
+        violations::note(broker.shard(), broker.validators(), topic, client, batch, &judged);
         match judged {
             _ if self.topic.rules.only_counts => Ok(()),
             Ok(Findings { count, named, .. }) => {
