@@ -227,6 +227,7 @@ macro_rules! case { ($name:ident $(, $mark:meta)?) => { #[test] $(#[$mark])? fn 
 mod simulation { case!(acknowledged); case!(elsewhere); case!(mutation_a, ignore); }
 mod cluster { case!(survive_every_fault); case!(survives_its_operator); case!(mutation_b, ignore); mod large { case!(voters); } }
 mod disk { case!(damage); }
+mod power_cut { case!(crashes); } mod space { case!(budget); } mod replicas { case!(away); }
 mod tests { mod power { case!(cuts); } mod cache_model { case!(the_cache); } mod search { case!(orders); } mod simulation { case!(histories); } }
 END
     ln -s "$work/program" program
