@@ -31,7 +31,12 @@ pub(crate) fn read_from(input: impl Read) -> io::Result<String> {
 /// The bytes of a text file, for a format that allows other bytes than UTF-8, as in its comments.
 pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
     let bytes = binary(path)?;
-    check_lines(&decode(&bytes), stray)?;
+    let text = decode(&bytes);
+    check_lines(&text, stray)?;
+    // Only UTF-16 has NUL bytes that are no stray characters.
+    if bytes.contains(&0) {
+        check_lines(&text, appended_setting)?;
+    }
     Ok(bytes)
 }
 
@@ -104,6 +109,14 @@ fn stray(line: &str) -> Option<&'static str> {
     }
 }
 
+/// The advice for a line of UTF-16 that is really `key=value` in UTF-8, as `echo … >>` appends it.
+/// Each pair of its bytes reads as one Asian character, so the setting would be ignored.
+fn appended_setting(line: &str) -> Option<&'static str> {
+    let has_equals_byte = line.encode_utf16().any(|unit| unit.to_le_bytes().contains(&b'='));
+    (has_equals_byte && !line.contains(|character: char| character.is_ascii()))
+        .then_some("is UTF-8 within a file in UTF-16; save the whole file as UTF-8")
+}
+
 fn invalid(message: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
@@ -153,6 +166,19 @@ mod tests {
             let file = saved(&content);
             for error in [read(file.path()).unwrap_err(), bytes(file.path()).unwrap_err()] {
                 assert!(error.to_string().starts_with(expected), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_setting_that_was_appended_to_utf_16_is_refused() {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let marked = utf_16("\u{feff}a=1\r\n# 好\r\n", order);
+            assert_eq!(bytes(saved(&marked).path()).unwrap(), marked);
+            for appended in ["b=2\n", "log.retention.hours=720\r\n", "# größe\nb = 2"] {
+                let file = saved(&[&marked, appended.as_bytes()].concat());
+                let error = bytes(file.path()).unwrap_err().to_string();
+                assert!(error.starts_with("line 3 is UTF-8 within"), "{error}");
             }
         }
     }
