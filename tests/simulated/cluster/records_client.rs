@@ -202,6 +202,55 @@ fn clients_keep_reading_and_can_exit_beside_a_paused_broker() {
     }
 }
 
+/// Each node restarts in one run, so each coordinator does too.
+#[test]
+fn members_leave_through_a_coordinator_that_has_just_moved() {
+    for restarted in 1..=3 {
+        let cluster = cluster_with_topic(1, 3);
+        let (have_joined, has_restarted) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
+        let (joined, must_stop) = (have_joined.clone(), has_restarted.clone());
+        let job = cluster.job(async move |client| {
+            let shard = &client.shard;
+            let group = (GROUP_RESOURCE, "workers");
+            assert_eq!(client.alter(1, group, "share.auto.offset.reset", "earliest").await, 0);
+            let mut producer = Producer::open(metadata(&client).await, ACKS_ALL).await.unwrap();
+            let worker = async |records| {
+                let process: Process = Box::new(|_, _, offsets, left| {
+                    left.update(|it| it - 1);
+                    offsets.end
+                });
+                Worker::new(metadata(&client).await, "workers", records, process)
+            };
+            let mut member = Member::new(metadata(&client).await, "readers");
+            member.join().await.unwrap();
+            let stops = must_stop.clone();
+            let working = shard.spawn(worker(u64::MAX).await.run(move || stops.get()));
+            shard.sleep(SECOND).await;
+            joined.set(true);
+            while !must_stop.get() {
+                shard.sleep(SECOND / 100).await;
+            }
+            working.await.unwrap();
+            member.leave().await.unwrap();
+
+            write(&mut producer, &[0, 1, 2], 0).await;
+            shard.timeout(15 * SECOND, worker(3).await.run(|| false)).await.unwrap().unwrap();
+            let mut successor = Member::new(metadata(&client).await, "readers");
+            let assigned = shard.timeout(15 * SECOND, successor.join()).await.unwrap().unwrap();
+            assert_eq!(assigned.len(), 3);
+        });
+        for _ in (0..600).take_while(|_| !have_joined.get()) {
+            cluster.sim.run_for(SECOND / 10);
+        }
+        cluster.crash(restarted, CrashKind::Kill);
+        cluster.sim.run_for(SECOND);
+        cluster.revive(restarted);
+        cluster.sim.run_for(SECOND);
+        has_restarted.set(true);
+        job.finish(&cluster.sim, 2 * LIMIT);
+    }
+}
+
 #[test]
 fn no_offset_reaches_a_new_topic_of_the_same_name() {
     cluster_with_topic(1, 3).client(|client| async move {

@@ -92,16 +92,19 @@ impl Membership {
     }
 
     pub(crate) async fn leave(mut self) -> Result<(), Error> {
-        self.commit_before_revocation(LAST_RETRY_LIMIT).await?;
+        let committed = self.commit_before_revocation(LAST_RETRY_LIMIT).await;
         if !self.id.is_empty() {
             let member = MemberIdentity::default().with_member_id(self.id.clone());
             let request = LeaveGroupRequest::default()
                 .with_group_id(self.coordinator.group_id.clone())
                 .with_members(vec![member]);
-            // If this fails, the session times out.
-            let _ = self.coordinator.send(&request, RESPONSE_LIMIT).await;
+            let leave_group = async || {
+                let response = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
+                self.coordinator.check(response.error_code)
+            };
+            self.coordinator.leave(leave_group).await;
         }
-        Ok(())
+        committed
     }
 
     /// Commits, and sends a heartbeat.

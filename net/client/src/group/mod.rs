@@ -16,11 +16,13 @@ pub use self::member::Member;
 pub use self::share::{Process, Worker};
 use crate::metadata::Metadata;
 use crate::session::CONNECT_LIMIT;
-use crate::{checked, text, Error, Sent, Session};
+use crate::{checked, text, Error, Sent, Session, BACKOFF};
 
 const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
+/// Enough for a failover of the coordinator, and short enough for a user who waits for the exit.
+const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 
-/// It repeats no request. One may be dropped at any time.
+/// It repeats no request except a leave. One may be dropped at any time.
 struct Coordinator {
     /// With connections of its own, because a share session ends with its connection.
     session: Session,
@@ -51,6 +53,18 @@ impl Coordinator {
         let response = self.session.send(Some(broker), request, R::SENT_VERSIONS, limit).await?;
         self.broker.set(Some(broker));
         Ok(response)
+    }
+
+    /// Repeats a member's last request until the current coordinator has it. If that fails, the
+    /// member's partitions wait for its session timeout.
+    async fn leave(&self, request: impl AsyncFn() -> Result<(), Error>) {
+        let shard = self.session.shard();
+        let attempts = async {
+            while request().await.is_err_and(|error| error.is_transient()) {
+                shard.sleep(BACKOFF).await;
+            }
+        };
+        let _ = shard.timeout(LEAVE_LIMIT, attempts).await;
     }
 
     fn check(&self, code: i16) -> Result<(), Error> {

@@ -33,7 +33,6 @@ const WAIT_MS: i32 = 400;
 const SHORT_WAIT_MS: i32 = 50;
 const RECORDS_MAX: u64 = 500;
 const RESPONSE_BYTES: i32 = 8 << 20;
-const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 const ACCEPT: i8 = 1;
 /// The acquire mode that never exceeds the number of records (KIP-1206).
 const RECORD_LIMIT: i8 = 1;
@@ -101,8 +100,8 @@ impl Worker {
             let _ = self.in_flight.next().await;
         }
         self.in_flight.requests.clear();
-        // If this fails, the group removes the member after its session timeout.
-        let _ = shared.metadata.shard().timeout(LEAVE_LIMIT, shared.heartbeat(&mut -1)).await;
+        let last_heartbeat = async || shared.heartbeat(&mut -1).await.map(drop);
+        shared.coordinator.leave(last_heartbeat).await;
         outcome
     }
 
