@@ -18,16 +18,19 @@ use crate::shard::Broker;
 pub(super) async fn complete(
     checks: &Checks,
     broker: &Broker,
-    (client_id, body, read_at): (&str, &ProduceRequest, Instant),
+    client_id: &str,
+    body: &ProduceRequest,
+    read_at: Instant,
     results: &mut [Checked],
 ) {
     let shard = broker.shard();
     let workers = broker.validation_workers();
-    let (mut effort, mut confirmation) = (checks.effort.clone(), Confirmation::NotAsked);
+    let mut effort = checks.effort.clone();
+    let mut confirmation = Confirmation::NotAsked;
     let context = (body.acks != 0).then_some(&*checks.context);
     let timeout = Some(super::timeout(body)).filter(|it| body.acks != 0 && !it.is_zero());
-    let (wait_limit, mut is_late) =
-        (WaitLimit { deadline: read_at + timeout.unwrap_or(TIMEOUT), context }, false);
+    let wait_limit = WaitLimit { deadline: read_at + timeout.unwrap_or(TIMEOUT), context };
+    let mut is_late = false;
     for ((_, data), result) in batches(body).zip(&mut *results) {
         let Checked::Deferred(group, terms, name, config, schemas) = result else { continue };
         let produced = checks.produced(name, config, data);

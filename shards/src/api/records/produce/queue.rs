@@ -96,7 +96,7 @@ impl Queue {
         let (queue, broker, body) = (self.clone(), broker.clone(), body.clone());
         let client_id = request.client_id.clone().unwrap_or_default();
         Some(Box::pin(async move {
-            deferred::complete(&checks, &broker, (&client_id, &body, now), &mut checked).await;
+            deferred::complete(&checks, &broker, &client_id, &body, now, &mut checked).await;
             let at = broker.shard().now();
             let pending = Pending { at, until: at + super::timeout(&body), ..pending };
             queue.0.borrow_mut().send(pending, &body, checked, now);
