@@ -1,6 +1,6 @@
 //! Where nodes may be that are not listed, and where they are. On shard 0.
 //!
-//! Addresses are configured, or found while the node runs. An address is never a node's identity: whoever responds
+//! Addresses are configured, or found while the node runs. An address is never a node's identity: the node that responds
 //! says who it is. Plain state, without I/O.
 
 use std::cell::RefCell;

@@ -193,7 +193,7 @@ impl Network {
         self.disk_reads.acquire(bytes.min(self.memory.max_bytes() / 2) as u64).await
     }
 
-    /// So many connections at a time may take up to [`Limits::idle`] for their handshake or login. Java's consumer makes
+    /// This number of connections may take up to [`Limits::idle`] for their handshake or login. Java's consumer makes
     /// one step of them in each call of `poll`, however seldom that is.
     pub fn allow_slow_logins(&self, count_max: usize) {
         self.slow_logins.count_max.set(count_max);

@@ -22,7 +22,7 @@ use crate::{map, producers};
 /// Log filters of users name this target.
 const LOG_TARGET: &str = "chronik_migration::folders";
 
-/// So many partitions are worked on at once, because each waits for several syncs.
+/// The partitions that are migrated at once, because each waits for several syncs.
 const AT_ONCE: usize = 32;
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const BATCH_HEADER_BYTES: usize = 61;

@@ -130,7 +130,7 @@ impl Finder {
     }
 }
 
-/// So many nodes form the cluster; `forms_cluster` says whether this one may be among them.
+/// This number of nodes forms the cluster; `forms_cluster` says whether this one may be among them.
 fn expected(forms_cluster: bool, count: u16) -> InitialMembers {
     match forms_cluster {
         true => InitialMembers::Expected(count),

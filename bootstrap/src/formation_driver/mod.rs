@@ -44,7 +44,7 @@ const LOG_TARGET: &str = "chronik_bootstrap::formation";
 pub(crate) const FILE: &str = "founding";
 /// For how long a response is waited for.
 const ASK_LIMIT: Duration = Duration::from_secs(2);
-/// So many pending hellos to places may be on their way. Gossip without a key may name hundreds that do not exist.
+/// The most hellos to places that may be in flight. Gossip without a key may name hundreds that do not exist.
 const HELLOS_MAX: usize = 64;
 /// For how long a node listens that is about to form a cluster alone. Others call a lost one more often.
 pub(crate) const LISTEN_TIME: Duration = Duration::from_secs(2);

@@ -13,7 +13,7 @@ use super::Call;
 use crate::error::{Error, Result};
 use crate::http::reply::Reply;
 
-/// So many subjects of a page are looked up at once.
+/// The subjects of a page that are looked up at once.
 const LOOKUPS_MAX: usize = 10;
 
 /// Takes a subject, a key or value, and the header that may name its schema. If either names one,

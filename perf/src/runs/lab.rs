@@ -82,7 +82,7 @@ impl Turn<'_> {
         self.stage.cluster(self.subject, self.tools)
     }
 
-    /// So many of something, scaled, at least one.
+    /// A count at the scale of the run, and at least one.
     pub(crate) fn scaled(&self, amount: u64) -> u64 {
         ((amount as f64 * self.scale) as u64).max(1)
     }

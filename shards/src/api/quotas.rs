@@ -252,6 +252,7 @@ pub(super) fn charge_time(
         used += shard.now().saturating_since(begin);
         polled.map(|mut response| {
             let quotas = Quotas::of(&broker);
+            // The quota is in percent of a core.
             quotas.add(&quota, used.as_secs_f64() * 100.0);
             let ms = quotas.charge(&quota, &context, 0);
             match &mut response {

@@ -269,7 +269,7 @@ impl Partition {
         self.elections.is_some()
     }
 
-    /// So many of `replicas` are in sync.
+    /// How many of `replicas` are in sync.
     pub(crate) fn note_in_sync(&mut self, in_sync: usize, replicas: usize) {
         self.in_sync = Some((in_sync, replicas));
     }

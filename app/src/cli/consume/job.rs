@@ -201,7 +201,7 @@ pub(crate) enum Start {
     Beginning,
     End,
     Offset(i64),
-    /// So many records before the end.
+    /// This number of records before the end.
     Last(i64),
     /// Milliseconds since 1970.
     Time(i64),

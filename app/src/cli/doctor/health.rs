@@ -26,7 +26,7 @@ const WHAT: &str = "partitions";
 const REPAIR: &str =
     "stop the broker and run `chronik-server repair`, which lists what is lost before it \
                       changes anything";
-/// So many are named.
+/// The most that are named.
 const SHOWN_MAX: usize = 5;
 
 /// Checks an existing directory.

@@ -21,7 +21,7 @@ pub(crate) const FIGURES: &[Figure] = &[
     figure("cpu_us", "CPU us", 0),
 ];
 
-/// So many records of 1 KB fill a batch of Kafka's default size.
+/// The records of 1 KB that fill a batch of Kafka's default size.
 const BATCH_RECORDS: u64 = 15;
 
 struct Load {

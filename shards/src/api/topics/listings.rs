@@ -25,7 +25,7 @@ use crate::shard::Broker;
 
 /// A cluster is large from this many replicas on.
 const REPLICAS_MIN: usize = 1000;
-/// So many forms are kept, each for this time.
+/// The number of forms that are kept, and for how long.
 const KEPT_MAX: usize = 4;
 const KEPT_FOR: Duration = Duration::from_secs(5);
 const FLEXIBLE_VERSION: i16 = 9;

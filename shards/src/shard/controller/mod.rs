@@ -43,7 +43,7 @@ use snapshots::{Arrived, Current, Taken};
 
 /// The kind of control entry that carries a command.
 pub(crate) const COMMAND: u8 = 1;
-/// So many outcomes are kept for nodes that ask after they were applied here.
+/// The outcomes that are kept for nodes that ask after they were applied here.
 const OUTCOMES_KEPT: usize = 256;
 
 /// The handle with which commands are submitted.
@@ -92,7 +92,7 @@ struct Inner {
     ineffective: BTreeSet<Index>,
     waiting: BTreeMap<Index, (Term, oneshot::Sender<CommandResult>)>,
     commands_since_snapshot: u64,
-    /// So many commands pass between two snapshots.
+    /// The number of commands between two snapshots.
     snapshot_threshold: u64,
     current_snapshot: Current,
     /// The one before it, or one that was made for a corrupt replica; empty if there was none since the start.

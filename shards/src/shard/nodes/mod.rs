@@ -614,7 +614,7 @@ impl Nodes {
         self.inner.kept.borrow().get(&group).is_some_and(|until| *until > now)
     }
 
-    /// So many partitions were deleted. They are forgotten when that is worth a look at all groups.
+    /// Counts deleted partitions. They are forgotten when that is worth a look at all groups.
     pub(crate) fn note_deleted(&self, image: &Image, partitions: usize) {
         self.inner.deleted.update(|count| count + partitions);
         if self.inner.deleted.get() > self.inner.last_leaders.count() / 8 {
