@@ -202,7 +202,10 @@ fn a_group_leads_to_its_open_transaction_its_quota_and_its_last_fetch() {
     producer.send_offsets_to_transaction(&offsets, &member, TIMEOUT).unwrap();
     stage.until(&consumer, "group=g", |it| it["transactions"][3]["effect"] == "holds_offsets");
     let described = stage.shell("admin", "chronik-server group describe g");
-    assert!(String::from_utf8_lossy(&described.stderr).contains("diagnose --group g"));
+    assert!(described.status.success());
+    assert!(!String::from_utf8_lossy(&described.stderr).contains("hint"));
+    let typed = stage.shell("admin", "script -qec \"chronik-server group describe g\" /dev/null");
+    assert!(String::from_utf8_lossy(&typed.stdout).contains("diagnose --group g"));
 
     stage.administer("quota create --default-user --consumer-byte-rate 1000");
     producer.commit_transaction(TIMEOUT).unwrap();

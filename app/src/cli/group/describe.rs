@@ -4,6 +4,7 @@
 //! only the first member of each of its partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
 use std::ops::Range;
 
 use admin::groups::{self, coordinator, Committed, Coordinated, Group, Member};
@@ -101,7 +102,9 @@ pub(crate) async fn describe(
     });
     format.show(&text, &document);
     let lags = partitions.iter().any(|row| row["lag"] != 0);
-    if format == Format::Text && (lags || found.state != "Stable") {
+    // Lag is normal, so a script that watches it gets no advice.
+    let is_interactive = format == Format::Text && std::io::stderr().is_terminal();
+    if is_interactive && (lags || found.state != "Stable") {
         note(&format!("hint: {}", diagnose::pointer(&group)));
     }
     Ok(())
