@@ -90,7 +90,8 @@ bucket:
   credentialsSecret: ""
 
 # Serves the schema registry at RELEASE.NAMESPACE.svc:8081. It uses HTTPS only if securityProfile is strict,
-# or if `settings` has admin_ssl_keystore_location.
+# or if `settings` has admin_ssl_keystore_location. With that setting, the HTTP API is at https://localhost:9094,
+# so the certificate needs the name localhost too.
 schemaRegistry: false
 
 # Requires the Prometheus Operator.

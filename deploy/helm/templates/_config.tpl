@@ -64,7 +64,7 @@
   {{- end }}
   {{- $hasHttpChoice := or $settings.admin_ssl_keystore_location (eq (toString $settings.http_plaintext_logins) "true") }}
   {{- if and .Values.schemaRegistry (eq $protocol "SASL_SSL") (not $hasHttpChoice) }}
-    {{- fail "the schema registry would carry passwords in clear text: in settings, set admin_ssl_keystore_location to /run/chronik/tls, or http_plaintext_logins to true" }}
+    {{- fail "the schema registry would carry passwords in clear text: add the name localhost to the certificate in tls.secret, set settings.admin_ssl_keystore_location to /run/chronik/tls, and use https:// for the registry and for localhost:9094; or set settings.http_plaintext_logins to true" }}
   {{- end }}
   {{- if (.Values.sasl).secret }}
     {{- $_ := set $settings "super_users" (list (print "User:" $settings.initial_user) $settings.super_users | compact | join ";") }}
