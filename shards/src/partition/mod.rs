@@ -27,6 +27,7 @@ mod overtaken;
 pub mod producers;
 pub(crate) mod refusals;
 mod remote;
+pub(crate) mod remote_gap;
 mod traffic;
 mod transaction_ages;
 mod transactions;

@@ -65,7 +65,7 @@ impl ClusterClient {
         Duration::from_micros(self.shard.random() % limit)
     }
 
-    async fn attempt<R: Request>(
+    pub async fn attempt<R: Request>(
         &self,
         node: usize,
         request: R,

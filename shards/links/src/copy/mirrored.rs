@@ -414,6 +414,7 @@ impl Mirrored {
             goes_on: &goes_on,
             timeout: APPEND_TIMEOUT,
             validated_from: None,
+            remote_end: 0,
         };
         let start = data.log_start_offset;
         if asked.offset > import.log_end().max(start) {

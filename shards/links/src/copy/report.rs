@@ -138,6 +138,7 @@ async fn settle(
         goes_on: &goes_on,
         timeout: STEP_TIMEOUT,
         validated_from: None,
+        remote_end: 0,
     };
     let settling = async {
         if mirror.stage == Stage::Closing {

@@ -163,7 +163,8 @@ impl Target {
             &|it: &crate::partition::Partition| it.config().is_restoring,
             self.state.validated_from,
         );
-        Import { broker, partition, term, goes_on, timeout, validated_from }
+        let remote_end = if self.state.start < self.first { self.first } else { 0 };
+        Import { broker, partition, term, goes_on, timeout, validated_from, remote_end }
     }
 
     fn open_transactions(&self) -> Vec<ActiveProducer> {

@@ -12,6 +12,7 @@ use wal::{Index, Term};
 
 use crate::partition::control::Control;
 use crate::partition::producers::Expiry;
+use crate::partition::remote_gap::remote_gap_batch;
 use crate::partition::{AppendError, Outcome, Partition, PartitionRef};
 use crate::shard::Broker;
 
@@ -32,6 +33,8 @@ pub struct Import<'a> {
     pub timeout: Duration,
     /// From which offset on the batches of the other log are known to be validated.
     pub validated_from: Option<i64>,
+    /// The records below this offset stay in the bucket. It is 0 if none do.
+    pub remote_end: i64,
 }
 
 impl Import<'_> {
@@ -59,8 +62,12 @@ impl Import<'_> {
     pub async fn skip_to(&self, offset: i64) -> Result<(), AppendError> {
         while self.log_end() < offset {
             let next = self.log_end();
-            self.append(&gap_batch(next..offset.min(next.saturating_add(i32::MAX.into())), 0))
-                .await?;
+            let end = offset.min(next.saturating_add(i32::MAX.into()));
+            let gap = match next < self.remote_end {
+                true => remote_gap_batch(next..end.min(self.remote_end)),
+                false => gap_batch(next..end, 0),
+            };
+            self.append(&gap).await?;
         }
         Ok(())
     }

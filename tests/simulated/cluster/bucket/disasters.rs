@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use net::batch::BatchHeader;
 use rt::sim::{assert_revealed, BucketFaults};
 use rt::Mutation;
 
 use super::{consistent_restore_points, newest, require_intact, Plan, Site, PAUSE};
-use crate::cluster::client::ClusterClient;
+use crate::cluster::client::{fetch_request, ClusterClient};
 use crate::cluster::exactly_once::{audit, create_topics};
 use crate::cluster::ground::LIMIT;
 use crate::cluster::transactional::Producer;
@@ -200,6 +201,44 @@ fn commit_beyond_the_end(seed: u64) -> Result<(), String> {
 #[test]
 fn no_restored_offset_is_beyond_the_restored_records() {
     commit_beyond_the_end(1).unwrap();
+}
+
+/// The first batch that this node gives a consumer which starts at offset 0.
+async fn first_batch(client: &ClusterClient, node: usize, partition: usize) -> BatchHeader {
+    loop {
+        let response = client.attempt(node, fetch_request("spread", partition, 0), 11).await;
+        let found = response.and_then(|mut it| it.responses.pop()?.partitions.pop()?.records);
+        if let Some(header) = found.and_then(|records| BatchHeader::parse(&records).ok()) {
+            return header;
+        }
+        client.shard.sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// The metadata can end a restore before a follower has applied its last entries.
+#[test]
+fn no_replica_skips_restored_records_that_stay_in_the_bucket() {
+    const PARTITIONS: usize = 12;
+    for_seeds(2, |seed| {
+        let old = Plan::new(seed, 3, None).form();
+        old.ask(|client| async move {
+            assert_eq!(client.create(1, "spread", PARTITIONS, 3).await, 0);
+            for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate() {
+                assert_eq!(client.produce(leader, "spread", partition, "first").await, (0, 0));
+            }
+        });
+        // By then, remote segments have replaced the packs.
+        old.wait(12);
+        let new = old.successor();
+        new.request_restore("take_over=true").unwrap();
+        new.ask(|client| async move {
+            let replicas = (1..=3).flat_map(|node| (0..PARTITIONS).map(move |it| (node, it)));
+            let reads = replicas.map(|(node, partition)| first_batch(&client, node, partition));
+            for header in rt::join_all(reads).await {
+                assert_eq!((header.base_offset, header.record_count), (0, 1));
+            }
+        });
+    });
 }
 
 /// Writes these keys of the table in one transaction. None deletes them.
