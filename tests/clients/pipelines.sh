@@ -67,6 +67,9 @@ part_fenced() {
 }
 
 part_iceberg() {
+    # The sink needs the class AppInfoParser, which Connect 4.4 has in another package.
+    local KAFKA_VERSION=4.1.1
+    local kafka_lib=$cache/kafka-$KAFKA_VERSION
     fetch_kafka
     fetch_jars iceberg
     mkdir "$folder/plugins"
