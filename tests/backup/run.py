@@ -9,6 +9,7 @@ settings, conditions, prefix, outage: mistakes of an operator, and a store that 
 markers, versions, addresses: folder markers, slow listings, and a name with a dead address.
 topic, damage: the restore of one topic, and `backup verify`.
 queues: a share group after a restore.
+repair: a restored partition that loses its checkpoint, while a local segment still has its gap batch.
 role, keyless: credentials for S3 from the agent of a pod, and none at all.
 
 install.sh installs confluent-kafka (PyPI), SeaweedFS (conda-forge) and Azurite (npm) when a scenario needs them. SeaweedFS needs
@@ -35,12 +36,13 @@ def scenarios():
     import mistakes
     import queues
     import quirks
+    import repairs
     import topics
 
     functions = [disaster.disaster, contract.s3, contract.azure, contract.gcs, contract.local]
     functions += [mistakes.settings, mistakes.conditions, mistakes.prefix, mistakes.outage]
     functions += [topics.topic, topics.damage, queues.queues, credentials.role, credentials.keyless]
-    functions += [quirks.markers, quirks.versions, quirks.addresses]
+    functions += [quirks.markers, quirks.versions, quirks.addresses, repairs.repair]
     return {function.__name__: function for function in functions}
 
 
