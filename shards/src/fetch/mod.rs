@@ -18,7 +18,7 @@ use net::ErrorCode;
 use rt::Either;
 use wal::GroupId;
 
-use crate::partition::remote_gap::begins_with_remote_gap;
+use crate::partition::remote_gap::remote_gap_end;
 use crate::partition::{confirm_leader, Partition, PartitionRef};
 use sessions::Ask;
 
@@ -245,8 +245,9 @@ async fn read_partition(
         _ if request.from < log.log_start() && (read.is_err() || item.read_committed) => {
             found = remote::read(&partition.borrow(), item, request, found);
         }
-        Ok(response) if response.batches.first().is_some_and(|it| begins_with_remote_gap(it)) => {
-            return FetchedPartition::failed(item.slot, ErrorCode::ReplicaNotAvailable)
+        Ok(response) if let Some(end) = remote_gap_end(&response.batches) => {
+            partition.borrow_mut().pass_remote_gap(end);
+            return FetchedPartition::failed(item.slot, ErrorCode::ReplicaNotAvailable);
         }
         Ok(response) => {
             found.records = without_inner_gap_batches(response.batches);
@@ -298,13 +299,13 @@ async fn read_unless_hanging(
 /// clients would ask for the same offset for ever.
 async fn read_records(log: &PartitionLog, request: ReadRequest) -> Result<ReadResponse, ReadError> {
     let is_empty = |batch: &Bytes| {
-        batch.len() == HEADER_BYTES
-            && BatchHeader::parse(batch).is_ok_and(|it| !it.is_control())
-            && !begins_with_remote_gap(batch)
+        batch.len() == HEADER_BYTES && BatchHeader::parse(batch).is_ok_and(|it| !it.is_control())
     };
     let mut response = log.read_joined(request).await?;
     for _ in 0..EMPTY_READS_MAX {
-        let goes_on = request.at_least_one && response.next_offset < request.up_to;
+        let goes_on = request.at_least_one
+            && response.next_offset < request.up_to
+            && remote_gap_end(&response.batches).is_none();
         if !goes_on || response.batches.is_empty() || !response.batches.iter().all(is_empty) {
             break;
         }

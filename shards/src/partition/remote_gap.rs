@@ -5,8 +5,12 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use net::batch::{checksum, Batch, BatchHeader};
 use net::rewrite::gap_batch;
+
+use super::control::Control;
+use super::Partition;
 
 /// The base timestamp, which is -1 in other gap batches.
 const MARK: i64 = -2;
@@ -17,8 +21,18 @@ pub(crate) fn remote_gap_batch(offsets: Range<i64>) -> Batch {
     Batch { header, bytes: header.encode().to_vec().into() }
 }
 
-pub(crate) fn begins_with_remote_gap(bytes: &[u8]) -> bool {
-    BatchHeader::parse(bytes).is_ok_and(|it| it.record_count == 0 && it.base_timestamp == MARK)
+/// The offset after the first of these batches, if that is such a gap batch.
+pub(crate) fn remote_gap_end(batches: &[Bytes]) -> Option<i64> {
+    let header = BatchHeader::parse(batches.first()?).ok()?;
+    (header.record_count == 0 && header.base_timestamp == MARK).then(|| header.next_offset())
+}
+
+impl Partition {
+    /// A leader has applied all entries. If a fetch still reaches the gap, `repair` has lost the local log start.
+    pub(crate) fn pass_remote_gap(&mut self, end: i64) {
+        // A follower cannot propose, and the consumer asks again in any case.
+        let _ = self.propose_control(Control::LocalLogStart(end));
+    }
 }
 
 #[cfg(test)]
@@ -30,7 +44,7 @@ mod tests {
         let batch = remote_gap_batch(0..50);
         batch.check_crc().unwrap();
         assert!(net::rewrite::is_gap_batch(&batch.bytes));
-        assert!(begins_with_remote_gap(&batch.bytes));
-        assert!(!begins_with_remote_gap(&gap_batch(0..50, 0).bytes));
+        assert_eq!(remote_gap_end(&[batch.bytes]), Some(50));
+        assert_eq!(remote_gap_end(&[gap_batch(0..50, 0).bytes]), None);
     }
 }

@@ -16,6 +16,7 @@ use backup::{history, Catalog, Error, PartitionKey};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::{follows_recovery, partition_of};
 use log::repair::may_hide_markers;
+use log::ReadRequest;
 use metadata::{Restore, TopicId};
 use net::batch::{Batch, BatchHeader};
 use net::builder::{BatchBuilder, Marker};
@@ -26,6 +27,7 @@ use super::Bucket;
 use crate::config::TopicConfig;
 use crate::partition::control::Control;
 use crate::partition::producers::ActiveProducer;
+use crate::partition::remote_gap::remote_gap_end;
 use crate::partition::{AppendError, Outcome, Partition, PartitionRef};
 use crate::shard::controller::commit_index::await_committed_metadata;
 use crate::shard::import::Import;
@@ -209,8 +211,10 @@ impl Fill<'_> {
     async fn run(&mut self, led: Vec<(PartitionRef, Term)>) -> Result<(), Error> {
         let (coordinators, others): (Vec<_>, Vec<_>) =
             led.into_iter().partition(|(it, _)| it.borrow().identity().is_internal());
-        let mut targets: BTreeMap<PartitionKey, Target> =
-            others.into_iter().map(|it| self.target(it)).collect();
+        let mut targets = BTreeMap::new();
+        for led in others {
+            targets.extend(self.target(led).await);
+        }
         let mut groups = self.offset_sources(&coordinators);
         let from =
             targets.iter().map(|(key, it)| (*key, it.first.max(it.partition.borrow().log_end())));
@@ -247,13 +251,40 @@ impl Fill<'_> {
         Ok(())
     }
 
-    fn target(&self, (partition, term): (PartitionRef, Term)) -> (PartitionKey, Target) {
+    /// `None` if this round leaves the partition out.
+    async fn target(
+        &mut self,
+        (partition, term): (PartitionRef, Term),
+    ) -> Option<(PartitionKey, Target)> {
         let ((topic, number), config) =
             (partition.borrow().key(), partition.borrow().config().clone());
         let key = (self.source_of(topic), number);
         let state = self.source.partition(key).copied().unwrap_or_default();
-        let first = if downloads(self.restore, &config) { state.start } else { state.segments_end };
-        (key, Target { partition, term, state, first })
+        let mut target = Target { partition, term, state, first: state.segments_end };
+        // An earlier leader may have had other default settings, and its choice holds.
+        let is_downloading = (1..state.segments_end).contains(&target.partition.borrow().log_end());
+        if (is_downloading || downloads(self.restore, &config))
+            && !self.has_left_remote(&target).await?
+        {
+            target.first = state.start;
+        }
+        Some((key, target))
+    }
+
+    /// Whether an earlier round has left records in the bucket.
+    async fn has_left_remote(&mut self, target: &Target) -> Option<bool> {
+        if target.partition.borrow().log_end() == 0 {
+            return Some(false);
+        }
+        self.check(target, target.import(self.broker).committed().await)?;
+        let log = target.partition.borrow().log().clone();
+        let (from, up_to) = (log.log_start(), log.log_end());
+        if from == up_to {
+            return Some(false);
+        }
+        let read = log.read(ReadRequest { from, up_to, max_bytes: 0, at_least_one: true }).await;
+        let unreadable = |error| self.problem = Some(format!("{}: {error}", target.name()));
+        Some(remote_gap_end(&read.map_err(unreadable).ok()?.batches).is_some())
     }
 
     /// `None` if this round leaves the partition out from now on.

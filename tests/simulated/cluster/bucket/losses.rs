@@ -105,6 +105,37 @@ fn no_restore_point_is_consistent_while_a_loss_lasts_whoever_leads() {
 }
 
 #[test]
+fn a_restore_that_goes_on_with_other_defaults_keeps_what_it_has_left_in_the_bucket() {
+    let old = with_topics(Plan::new(1, 1, None));
+    old.fill().unwrap();
+    old.wait(12);
+    for _ in 0..2 {
+        old.ask(
+            |client| async move { assert_eq!(client.produce(1, PLAIN, 0, "packed").await.0, 0) },
+        );
+        old.await_backup().unwrap();
+    }
+    let new = old.successor();
+    let last_pack = new.keys_in("packs/").pop().unwrap();
+    let intact = new.bucket.objects().remove(&last_pack).unwrap();
+    // The request reads only the heads of packs.
+    let mut corrupt = intact.to_vec();
+    corrupt[intact.len() - 4..].fill(0xff);
+    new.bucket.tamper(&last_pack, Some(corrupt.into()));
+    new.request_restore("take_over=true").unwrap();
+    new.wait(10);
+    let status = new.ask(|client| async move { client.request(1, "GET", "/backup/restore").await });
+    assert!(status.contains("are lost") && !status.contains(r#""filled_bytes":0"#), "{status}");
+    new.while_stopped(|| {
+        new.bucket.tamper(&last_pack, Some(intact));
+        new.cleanup_policy.set("compact");
+    });
+    new.await_restore();
+    assert!(new.start_of(PLAIN, -4) > 0, "the local log begins with the gap");
+    assert_eq!(new.compare(PLAIN), old.compare(PLAIN));
+}
+
+#[test]
 fn only_the_end_of_tiered_storage_deletes_remote_records() {
     let old = with_topics(Plan::new(1, 1, None));
     old.fill().unwrap();

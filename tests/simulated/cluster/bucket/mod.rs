@@ -11,6 +11,8 @@ mod stops;
 mod tiered_storage;
 mod validated;
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,6 +50,8 @@ struct Site {
     bucket: Bucket,
     clients: Vec<Bucket>,
     plan: Plan,
+    /// The nodes' default, from their next start on.
+    cleanup_policy: Rc<Cell<&'static str>>,
 }
 
 #[derive(Clone, Copy)]
@@ -92,6 +96,8 @@ impl Plan {
         } = self;
         let clients: Vec<Bucket> = (0..nodes).map(|_| bucket.client()).collect();
         let objects = clients.clone();
+        let cleanup_policy = Rc::new(Cell::new("delete"));
+        let policy = cleanup_policy.clone();
         let options = move |node: usize, nodes: usize| {
             let defaults = BucketOptions::new(Arc::new(objects[node - 1].clone()));
             let bucket = BucketOptions {
@@ -105,6 +111,10 @@ impl Plan {
             options.settings =
                 options.settings.with("log.retention.check.interval.ms", "300").unwrap();
             options.settings = options.settings.with("log.retention.ms", retention_ms).unwrap();
+            if policy.get() != "delete" {
+                options.settings =
+                    options.settings.with("log.cleanup.policy", policy.get()).unwrap();
+            }
             if has_registry {
                 with_registry(options)
             } else {
@@ -120,7 +130,7 @@ impl Plan {
         }
         cluster.await_starts(1);
         let stage = Stage { cluster, nodes, history: History::new(0, 0) };
-        Site { stage, bucket: bucket.clone(), clients, plan: self }
+        Site { stage, bucket: bucket.clone(), clients, plan: self, cleanup_policy }
     }
 
     /// Returns when the nodes serve clients, and have the format level for a bucket.
