@@ -142,6 +142,16 @@ pub(crate) enum Reach {
     Disk,
 }
 
+impl Reach {
+    fn includes(self, log: &PartitionLog, from: Offset, max_bytes: usize) -> bool {
+        match self {
+            Reach::Tail => log.is_in_memory(from),
+            Reach::Cache => log.is_cached(from, max_bytes as u64),
+            Reach::Disk => true,
+        }
+    }
+}
+
 /// As [`read`], but a partition gives nothing if its records are beyond its reach.
 pub(crate) async fn read_in_turn(
     find: FindPartition<'_>,
@@ -227,12 +237,7 @@ async fn read_partition(
         return found;
     }
     let (log, from) = (partition.borrow().log().clone(), Offset(item.ask.fetch_offset));
-    let is_in_reach = match reach {
-        Reach::Tail => log.is_in_memory(from),
-        Reach::Cache => log.is_cached(from, max_bytes as u64),
-        Reach::Disk => true,
-    };
-    if !is_in_reach || (max_bytes == 0 && !at_least_one) {
+    if !reach.includes(&log, from, max_bytes) || (max_bytes == 0 && !at_least_one) {
         return found;
     }
     let request =
